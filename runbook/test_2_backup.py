@@ -9,6 +9,7 @@ from requorum.api import (
     ACTS,
     COPY_ADVICE,
     LOST,
+    BumpCheck,
     Cluster,
     Executor,
     Host,
@@ -71,13 +72,18 @@ def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
 
 @step(24, "Back up the data", on=Role.AFFECTED, when=LOST, parallel=True)
 def test_back_up_data(host: Host, cluster: Cluster) -> None:
-    """Copy the database and WAL of every member that has them. The copy is fetched once etcd accepts writes."""
+    """Copy the database and WAL of every member that has them. The copy is fetched once etcd accepts writes.
+
+    If the survivor's database is large, the copy for step 41.7 is begun here too, in the background.
+    """
     if host.facts.has_data:
         note_each([host.client.snapshot_note()])
     backup, surveyed = cluster.backup.data(host.facts), cluster.surveyed_revision(host.etcd)
     with action(
         "copy the data directory, if it has data, and have the copy fetched", otherwise=COPY_ADVICE
     ) as executor:
+        if host.name in cluster.run.hosts(Role.FORCED_ON_COPY) and BumpCheck(cluster).begin_forced_copy():
+            note("A second copy is forced and bumped in the background.")
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))

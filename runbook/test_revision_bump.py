@@ -36,6 +36,7 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
     """A client that has seen a higher revision would miss events. After the bump it gets "compacted", and lists again.
 
     Step 42 starts etcd on this copy, so no client sees the revision before the bump. An abort discards the copy.
+    A copy that step 24 has begun in the background is used if it was made from the data that the survivor has now.
     """
     bump = BumpCheck(cluster)
     with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):

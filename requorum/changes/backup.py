@@ -35,10 +35,18 @@ DIGEST = """digest() {  # prints the SHA-256 of its input; openssl is several ti
 }"""
 """Defines the shell function `digest`, which needs `set -o pipefail`."""
 
-_STATUS = """
+STAMP = """
 stamp() {  # prints a line that changes whenever file $1 is written to, or the host boots
   stat -L -c "$(< /proc/sys/kernel/random/boot_id) %i %s %y %z" -- "$1" 2>/dev/null
 }
+is_settled() {  # File times are coarse, so a write soon after the previous one may not change the stamp of file $1.
+  [ -f "$1" ] && [ $(($(date +%s) - $(stat -L -c %Z "$1"))) -gt 2 ]
+}"""
+"""Defines the shell functions `stamp` and `is_settled`."""
+
+_STATUS = (
+    STAMP
+    + """
 status() {  # runs `snapshot status` on file $1, and may use the directory $2 for a copy
   local reader version= code
   reader=$(tool etcdutl || tool etcdctl) || { echo "expected etcdctl on this host; found none" >&2; return 127; }
@@ -57,6 +65,7 @@ status() {  # runs `snapshot status` on file $1, and may use the directory $2 fo
   code=$?; rm -rf "$2"; return $code
 }
 status_record() { stamp "$1" && status "$@"; } 2>/dev/null"""
+)
 """Defines the shell functions `stamp`, `status` and `status_record`, which need `tool`."""
 
 _ALL_SUMS = rf"""
@@ -165,8 +174,7 @@ copy() {{
     [ -z "$flushing" ] || wait "$flushing"
     before= asking= flushing= hashed= hashing_wal=
     rm -rf {part} && mkdir -m 0700 {part} || return 1
-    # File times are coarse: a write soon after the previous one may not change them. Such a database is compared instead.
-    [ ! -f "$db" ] || [ $(($(date +%s) - $(stat -L -c %Z "$db"))) -le 2 ] || before=$(stamp "$db")
+    ! is_settled "$db" || before=$(stamp "$db")  # Any other database is compared instead.
     [ -z "$before" ] || exec {{hashing}}< <(digest 2>/dev/null < "$db" && echo complete)
     {ask if self.saves_hash else ""}
     output=$(rq_watch_size "Copy the data" {self.size} {part} copy_files) || {{

@@ -18,6 +18,7 @@ from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.replayed import ExpectedState
+from requorum.etcd.storage.wal.log import Log
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import Capabilities, capabilities
 from requorum.facts.host import HostFacts, MissingFactError
@@ -71,11 +72,7 @@ def commit_wal(
     commit = data.last_keepable_index if whole else data.last_committed
     if commit <= log.commit:
         return []
-    # A forced start appends its entries in the hard state's term. That term is too old if a power loss tore off the hard
-    # state after the first entry of a new term.
-    term, vote = (log.term, log.vote) if log.term >= log.last_term else (log.last_term, 0)
-    record = state_record(term, vote, commit, log.end.crc)
-    append = Append(log.end.segment, log.end.offset, log.end.size, proof.sha256 if proof else "", record)
+    append = commit_record(log, commit, proof.sha256 if proof else "")
     commit_change = CommitWal(
         facts.name, conf.wal_dir, append, f"{conf.data_dir}/{aside_directory(paths.recovery)}/wal"
     )
@@ -86,6 +83,15 @@ def commit_wal(
     scratch, version = str(paths.sandbox), facts.machine.etcd_version
     load = seconds_to_load(facts)
     return [VerifyOnCopy(facts.name, conf.data_dir, conf.wal_dir, append, scratch, version, prediction, load), *changes]
+
+
+def commit_record(log: Log, commit: int, sha256: str = "") -> Append:
+    """Return the hard state that sets a WAL's commit index. `sha256` is that of `Append`."""
+    # A forced start appends its entries in the hard state's term. That term is too old if a power loss tore off the hard
+    # state after the first entry of a new term.
+    term, vote = (log.term, log.vote) if log.term >= log.last_term else (log.last_term, 0)
+    record = state_record(term, vote, commit, log.end.crc)
+    return Append(log.end.segment, log.end.offset, log.end.size, sha256, record)
 
 
 def keep_from_peers(facts: HostFacts) -> list[Change]:

@@ -112,12 +112,14 @@ class Remote:
         on_command: OnCommand | None = None,
         owner: str = "",
         dialler: Dialler | None = None,
+        repeats_commands: bool = True,
     ) -> None:
         """Create the client without connecting.
 
         `connect_seconds` limits each stage of connecting. `on_command` is called after every command, from any thread.
         `owner` is this run's token in the host lock: changes are refused while another run has the lock.
         With a `dialler`, a command does not wait out the timeout of a host that has never responded.
+        Without `repeats_commands`, no command is sent again after its connection has dropped.
         """
         self.host = host
         self.name = host.name
@@ -127,6 +129,7 @@ class Remote:
         """The credentials for etcd, which scripts get without showing the password."""
         self._connect_seconds = connect_seconds
         self._dialler = dialler
+        self._repeats_commands = repeats_commands
         self._on_command = on_command
         self._lock = threading.Lock()
         self._sessions = threading.BoundedSemaphore(COMMANDS)
@@ -480,7 +483,8 @@ class Remote:
                         advice="The command was not sent. Check the host's console.",
                     ) from None
                 # Do not retry after a timeout: an unresponsive host would take just as long again.
-                if error.sent and (not may_retry or call.change or error.timed_out):
+                is_repeatable = self._repeats_commands and not call.change
+                if error.sent and (not may_retry or not is_repeatable or error.timed_out):
                     raise ConnectionLostError(
                         self.name,
                         expected=f"the result of `{recorded_command(call.shown)}`",

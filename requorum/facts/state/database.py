@@ -12,8 +12,12 @@ from requorum.etcd.storage.errors import DataError
 from requorum.remote import Remote
 
 _GUESSED_BYTES = 1 << 20
-_last_read: dict[tuple[str, str], list[Range]] = {}
-"""The ranges of the latest read, by host and path. A recovery reads the same ones again before each risky step."""
+_ANY_FILE = ""
+_last_read: dict[tuple[str, str, str], list[Range]] = {}
+"""The ranges of the latest read, by host, reader and path.
+
+A recovery reads the same ones again before each risky step. The copies of a database have the same layout too.
+"""
 
 
 def read_database(
@@ -28,7 +32,10 @@ def read_database(
     """
     path = f"{snap}/{name}"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
-    guessed, asked, ahead = _last_read.pop((remote.name, path), []), list[Range](), list[bytes]()
+    kind = getattr(reader, "__name__", "")
+    guessed = _last_read.pop((remote.name, kind, path), None) or _last_read.get((remote.name, kind, _ANY_FILE), [])
+    asked: list[Range] = []
+    ahead: list[bytes] = []
 
     def fetch(wanted: list[Range]) -> list[bytes]:
         lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
@@ -47,5 +54,6 @@ def read_database(
 
     value = serve(reader, read)
     if sum(size for _, size in asked) <= _GUESSED_BYTES:
-        _last_read[remote.name, path] = asked
+        _last_read[remote.name, kind, path] = asked
+        _last_read[remote.name, kind, _ANY_FILE] = asked
     return value

@@ -8,6 +8,7 @@ import pytest
 
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine import locks, waits
+from requorum.engine.background import Background
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_commands
@@ -33,6 +34,8 @@ class HostRunHooks(RunHooks):
             run.resource(BackgroundFetch, BackgroundFetch).start()
 
     def end_steps(self, write: Write) -> None:
+        if background := self._run.resources.get(Background):
+            background.close()
         if fetching := self._run.resources.by_type.pop(BackgroundFetch, None):
             finish_fetching(fetching, write)
 

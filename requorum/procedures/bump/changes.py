@@ -10,12 +10,14 @@ their clients were told. See docs/design/revision-bump.md.
 from __future__ import annotations
 
 import base64
+import re
 from dataclasses import dataclass, replace
-from typing import cast
+from typing import ClassVar, cast
 
 from requorum.changes import ScriptChange, sandbox
 from requorum.changes.base import Shell, describe_failure, quote
 from requorum.changes.service import api_from_data
+from requorum.engine.comparisons.hashes import needs_test_key
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.deployment.runtime import TOOL
@@ -23,19 +25,32 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.marker import DatabaseBump
 from requorum.facts.restore import Stage
+from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
 from requorum.procedures.restore.changes import at_stage, finish_staging
 from requorum.remote import Remote
 from requorum.remote.recording import filtered, recorded_errors
+from requorum.remote.sync import SYNC_PROGRAM
 from requorum.remote.watch import with_watch
 
 _COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compacted' refusal || { cat refusal >&2; return 1; }"""
 """Makes etcd record a compaction. Revision 1 has no history to lose."""
 
-_TAKE_SNAPSHOT = "--snapshot-count 1"
-"""After a Raft snapshot, a new member receives the database. If it replayed the whole WAL, it would never see the bump."""
+_RAFT_SNAPSHOT = re.compile(r"^[0-9a-f]{16}-([0-9a-f]{16})\.snap$", re.MULTILINE)
+"""Matches the file name of a Raft snapshot, and captures its index."""
+
+_WRITE_TEST_KEY = f"! request put {PROBE}/bump x || request del {PROBE}/bump"
+"""Comes before any client's write. If etcd refuses the key, the later comparison only takes longer."""
 
 _FORCE = "--force-new-cluster"
+
+_COPY_TITLE = "copy the data to the staging directory"
+
+FLUSH = f'{SYNC_PROGRAM} "$part"/member/snap/db "$part"/member/wal/*.wal'
+"""Writes the large files of the copy to the disk."""
+
+_TAKE_TURN = """exec {turn}< "${part%/*}" && flock "$turn" 2>/dev/null"""
+"""Waits for a command that a killed run has left working in the background. Such a command has no host lock."""
 
 _IS_ALONE = """members=$(request member list) || return 1
 voters=$(($(grep -o '"ID":' <<< "$members" | wc -l) - $(grep -o '"isLearner":true' <<< "$members" | wc -l)))
@@ -54,6 +69,8 @@ class Force:
     has_unapplied_writes: bool
     hashes: bool
     """Whether the copy will be compared with the backup by hashes."""
+    commit: int = 0
+    """The WAL's commit index; 0 if it is unknown."""
 
 
 @dataclass(frozen=True)
@@ -79,6 +96,7 @@ class StageBump(ScriptChange):
     """None if the data has been forced already."""
     report: str = ""
     """The file that receives the `ForcedCopy`. An earlier one describes another copy, so it is removed even without `force`."""
+    takes_host_lock: ClassVar[bool] = True
 
     def describe(self) -> str:
         if self.record is None:
@@ -95,13 +113,20 @@ class StageBump(ScriptChange):
 
     def act(self) -> str:
         """Return the first part of the change, which makes the copy."""
-        return f"""{IS_RUNNING}{sandbox.STOP}
+        return f"""{IS_RUNNING}
 ! etcd_lives || {{ echo "etcd is running, so its data was not copied" >&2; return 1; }}
-scratch={quote(self.scratch)} report={quote(self.report)}
+report={quote(self.report)}
 [ ! -e "$report" ] || {{ rm -f "$report" && sync "${{report%/*}}"; }} || return 1
+{self._copy_data()}"""
+
+    def _copy_data(self) -> str:
+        """Return shell code that replaces any earlier copy, and lists the Raft snapshots."""
+        return f"""{sandbox.STOP}
+scratch={quote(self.scratch)}
 clean && rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
 mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || return 1
-{sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part")}"""
+{sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part")}
+ls "$part/member/snap" || return 1"""
 
     @property
     def seconds(self) -> float:
@@ -110,31 +135,45 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
 
     def do(self, shell: Shell) -> bool:
         """Stage the bumped data. Raises ChangeFailedError if the copy cannot be edited, or etcd does not serve it."""
-        self._run(shell, "copy the data to the staging directory", self.act())
         if self.record is None:
+            self._run(shell, _COPY_TITLE, self.act())
             self._force_copy(shell)
-            return True
+        else:
+            self._copy_and_bump(shell, self.record)
+        return True
+
+    def _copy_and_bump(self, shell: Shell, record: DatabaseBump) -> int:
+        """Make the bumped copy, and return the revision from which its report describes it."""
+        listing = self._run(shell, _COPY_TITLE, self.act())
         force = self.force
-        flags = _FORCE if force else ""
+        flags = f"{_take_snapshot(force.commit, listing)} {_FORCE}" if force else _take_snapshot()
         try:
             db, marks = self._read_copy(shell)
-            base = _revision_of_backup(shell, force) or db.revision
+            base = revision_of_backup(shell, force) or db.revision
             is_ahead = force is not None and (force.has_unapplied_writes or base != db.revision)
             if is_ahead or not marks:  # Otherwise one start of the sandbox is enough.
                 db, marks = self._prepare_copy(shell, db, base, flags)
-                flags = ""
+                flags = _take_snapshot()
         except DataError as error:
             raise sandbox.failure(f"The copy of the database cannot be bumped: {error}.") from None
-        revision = max(db.revision, self.record.revision) + self.record.bump
+        revision = max(db.revision, record.revision) + record.bump
+        query = _verify(revision)
+        if needs_test_key(self.version, db.size):
+            query += f"\n{_WRITE_TEST_KEY}"
         parts = [
             _require_flushed(db),
             _write_marks(marks, revision),
-            self._query_copy(db, _verify(revision), f"{_TAKE_SNAPSHOT} {flags}"),
-            _save_report(self.report, force, base, db.revision, revision) if force else "",
-            finish_staging(self.user),
+            self._query_copy(db, query, flags),
+            _complete_report(force, base, db.revision, revision) if force else "",
+            self._finish(),
         ]
         self._run(shell, "write the new revision into the copy, and try it in a sandbox", "\n".join(parts))
-        return True
+        return base
+
+    def _finish(self) -> str:
+        """Return shell code that saves the report of a forced copy, and marks the copy as staged."""
+        save_report = _save_report(self.report) if self.force else ""
+        return f"{save_report}\n{finish_staging(self.user)}"
 
     def after(self, facts: HostFacts) -> HostFacts:
         facts = replace(facts, api=api_from_data(facts, alone=True)) if self.force else facts
@@ -163,18 +202,24 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
         remote, snap = cast(Remote, shell), f"{self._path(Stage.PARTIAL)}/member/snap"
         return read_database(remote, snap, read_db()), read_database(remote, snap, locate_compaction_marks())
 
-    def _run(self, shell: Shell, title: str, body: str) -> None:
+    def _run(self, shell: Shell, title: str, body: str) -> str:
+        """Run one part of the change, and return its output."""
         paths = f"part={quote(self._path(Stage.PARTIAL))} staged={quote(self._path(Stage.STAGED))}"
-        script = f"#: {title}\n" + with_watch(f"{TOOL}\nset -o pipefail\n{paths}\nact() {{\n{body}\n}}\nact\n")
-        result = shell.run(filtered(script, recorded_errors), seconds=self.seconds + 30, change=True)
+        script = f"{TOOL}\nset -o pipefail\n{paths}\n{_TAKE_TURN}\nact() {{\n{body}\n}}\nact\n"
+        recorded = filtered(f"#: {title}\n{with_watch(script)}", recorded_errors)
+        result = shell.run(recorded, seconds=self.seconds + 30, change=self.takes_host_lock)
         if result.exit != 0:
             raise sandbox.failure(describe_failure(result))
+        return result.stdout
 
     def _query_copy(self, db: Db, query: str, flags: str) -> str:
         return self._in_sandbox(f"read_revision || return 1\n{query}", flags, has_auth=db.auth_enabled)
 
     def _in_sandbox(self, query: str, flags: str, *, has_auth: bool = False) -> str:
-        """Return shell code that runs etcd on the copy until a query has succeeded. The default quota must not apply."""
+        """Return shell code that runs etcd on the copy until a query has succeeded.
+
+        The default quota must not apply, and etcd must not delete a WAL segment that is being flushed.
+        """
         needs_login = has_auth or (self.force is not None and self.force.needs_login)
         tls_if = '[ -z "$etcd_login" ]' if needs_login else "false"
         return f"""{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
@@ -183,11 +228,23 @@ ask() {{{sandbox.CONNECT}
 }}
 {sandbox.prepare(quote(self.scratch), quote(f"{self.snap_dir}/db"), self.version, self.loading)}
 {sandbox.keep('"$part"', self.name, self.client_urls)}
-{sandbox.answer(f"--quota-backend-bytes=-1 {flags}", tls_if)}
+{FLUSH} > /dev/null 2>&1 & flushing=$!  # Otherwise this would begin only after etcd has read the WAL.
+{sandbox.answer(f"--quota-backend-bytes=-1 --max-wals 0 {flags}", tls_if)}
+wait $flushing || {{ echo "the copy could not be written to the disk" >&2; return 1; }}
 rm -f "$part"/member/wal/*.tmp || return 1"""
 
 
-def _revision_of_backup(shell: Shell, force: Force | None) -> int:
+def _take_snapshot(commit: int = 0, listing: str = "") -> str:
+    """Return the flag with which etcd saves a Raft snapshot once it has applied the WAL up to `commit`.
+
+    After a Raft snapshot, a new member receives the database. If it replayed the whole WAL, it would never see the bump.
+    `listing` has the names of the existing snapshots. With a lower count, etcd would save one for each megabyte of the WAL.
+    """
+    newest = max((int(index, 16) for index in _RAFT_SNAPSHOT.findall(listing)), default=0)
+    return f"--snapshot-count {max(1, commit - newest)}"
+
+
+def revision_of_backup(shell: Shell, force: Force | None) -> int:
     """Return the backup's revision; 0 if it is not needed or cannot be read. The comparison reports the latter."""
     try:
         return read_database(cast(Remote, shell), force.backup.removesuffix("/db"), read_db()).revision if force else 0
@@ -221,11 +278,14 @@ def _require_flushed(db: Db) -> str:
   echo "The sandbox served revision $served, but saved only revision {db.revision}." >&2; return 1; }}"""
 
 
-def _save_report(path: str, force: Force, base: int, saved: int, bumped: int) -> str:
+def _complete_report(force: Force, base: int, saved: int, bumped: int) -> str:
     lines = " ".join(map(quote, (f"backup {force.backup}", f"base {base}", f"saved {saved}", f"bumped {bumped}")))
-    return rf"""report={quote(path)}
-printf '%s\n' {lines} >> "$part/report" && install -m 0600 "$part/report" "$report" &&
-  sync "$report" "${{report%/*}}" || return 1"""
+    return rf"""printf '%s\n' {lines} >> "$part/report" || return 1"""
+
+
+def _save_report(path: str) -> str:
+    return f"""report={quote(path)}
+install -m 0600 "$part/report" "$report" && sync "$report" "${{report%/*}}" || return 1"""
 
 
 def _write_marks(offsets: tuple[int, ...], revision: int) -> str:

@@ -1,9 +1,10 @@
-"""The bump as its steps see it. Changes nothing."""
+"""The bump as its steps see it. Changes nothing but a copy of the data."""
 
 from __future__ import annotations
 
 import shlex
 
+from requorum.audit.journal.records import Noted
 from requorum.changes import Change
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.engine.comparisons.hashes import SMALL_BYTES
@@ -11,14 +12,16 @@ from requorum.engine.comparisons.survivor import compare_with_database, forced_c
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.survey.member_data import predict_keys
 from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import aside_id, has_v2_data, revision_of
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.state.database import read_database
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
-from requorum.procedures.bump.changes import Force
-from requorum.procedures.bump.operations import stage, staged_snap_dir
+from requorum.procedures.bump import early_copy
+from requorum.procedures.bump.changes import Force, StageBump
+from requorum.procedures.bump.operations import stage, stage_database, staged_snap_dir
 from requorum.remote import UnexpectedOutputError, harmless
 
 
@@ -43,16 +46,42 @@ class BumpCheck:
         """Return the changes that bump a copy of the stopped survivor's data."""
         return stage(self._facts, self._cluster.recovery, self.record, force, forced_copy_path(self._cluster))
 
+    def begin_forced_copy(self) -> bool:
+        """Begin the work of `stage_forced_copy` in the background if that is worthwhile, and return whether it is."""
+        run, data = self._cluster.run, self._facts.data
+        if data is None or data.error or not early_copy.is_worthwhile(run, self._facts):
+            return False
+        commit = data.last_keepable_index if self._cluster.keeps_tail else data.last_committed
+        early_copy.begin_copy(run, self._facts, self._stage_forced(data, commit))
+        return True
+
     def stage_forced_copy(self) -> list[Change]:
-        """Return the changes that force and bump a copy of the stopped survivor's data."""
+        """Return the changes that force and bump a copy of the stopped survivor's data.
+
+        If `begin_forced_copy` has begun such a copy, wait for it, and use it if it was made from this data.
+        """
+        run, data = self._cluster.run, self._cluster.survivor.data
+        change = self._stage_forced(data, data.commit or 0)
+        if early := run.resources.get(early_copy.EarlyCopy):
+            try:
+                return [early.adopt(self._remote, change, data)]
+            except early_copy.UnusableCopyError as error:
+                text = f"The copy that was begun in the background is made again: {error}."
+                run.journal.add(Noted(run.step, self._facts.name, text, ""))
+        return [change]
+
+    def _stage_forced(self, data: DataDir, commit: int) -> StageBump:
         cluster, facts = self._cluster, self._facts
+        if not isinstance(self.record, DatabaseBump):
+            raise RuntimeError("a bump by `snapshot restore` has no forced copy")
         force = Force(
             str(cluster.backup.database(facts)),
             needs_login=cluster.run.auth_enabled,
-            has_unapplied_writes=cluster.survivor.data.unapplied_writes != 0,
+            has_unapplied_writes=data.unapplied_writes != 0,
             hashes=facts.supports_hash and database_bytes(facts) > SMALL_BYTES,
+            commit=commit,
         )
-        return self.stage_copy(force)
+        return stage_database(facts, cluster.recovery, self.record, force, forced_copy_path(cluster))
 
     def check_nothing_lost(self) -> list[Problem]:
         """Return a problem if the stopped survivor has anything that the bump would lose, or apply at another revision."""

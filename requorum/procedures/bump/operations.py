@@ -24,23 +24,28 @@ def stage(
     """Put a bumped or forced copy of the stopped member's data into the staging directory. The member's data is only read."""
     if isinstance(bump, Restore):
         return _stage_restore(facts, recovery, bump)
-    return [
-        StageBump(
-            facts.name,
-            snap_dir=facts.conf.snap_dir,
-            wal_dir=facts.conf.wal_dir,
-            staging=_staging(facts, recovery, "bump" if bump else "force"),
-            scratch=_SANDBOX,
-            record=bump,
-            name=facts.conf.name,
-            client_urls=facts.conf.client_urls,
-            version=facts.machine.etcd_version,
-            user=facts.advisor.owner(facts),
-            loading=seconds_to_load(facts),
-            force=force,
-            report=report,
-        )
-    ]
+    return [stage_database(facts, recovery, bump, force, report)]
+
+
+def stage_database(
+    facts: HostFacts, recovery: str, bump: DatabaseBump | None, force: Force | None, report: str
+) -> StageBump:
+    """Return the change of `stage` for a copy that keeps the cluster's IDs."""
+    return StageBump(
+        facts.name,
+        snap_dir=facts.conf.snap_dir,
+        wal_dir=facts.conf.wal_dir,
+        staging=_staging(facts, recovery, "bump" if bump else "force"),
+        scratch=_SANDBOX,
+        record=bump,
+        name=facts.conf.name,
+        client_urls=facts.conf.client_urls,
+        version=facts.machine.etcd_version,
+        user=facts.advisor.owner(facts),
+        loading=seconds_to_load(facts),
+        force=force,
+        report=report,
+    )
 
 
 def stage_forced(facts: HostFacts, recovery: str, *, needs_login: bool) -> list[Change]:
