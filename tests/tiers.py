@@ -75,6 +75,7 @@ SECONDS_PER_TEST = {
     "tests/rehearsal/test_get_objects.py": 100,
     "tests/rehearsal/test_compose_application.py": 100,
     "tests/rehearsal/test_runtimes.py": 200,
+    "tests/rehearsal/test_large_bump.py": 100,
     "tests/rehearsal/test_layouts.py": 120,
     "tests/rehearsal/test_random.py": 120,
     "tests/rehearsal/test_rhel7.py": 120,

@@ -1,4 +1,4 @@
-"""How etcd is run: as a systemd service, in a container, or as a static pod. No I/O.
+"""How etcd is run: as a systemd service, in a container, as a static pod, or by an operator's commands. No I/O.
 
-To add a runtime, subclass `base.Runtime`, detect it in `requorum.facts.deployment.runtime`, and list it in `registry.RUNTIMES`.
+docs/design/architecture.md describes how to add a runtime.
 """
