@@ -18,7 +18,7 @@ def draw(sizes: Sequence[tuple[str, Mapping[str, Figure]]], names: Sequence[str]
     """Draw one panel for each of four named figures, with two bars per size. The suffix of `path` selects the format."""
     # Text stays text, and the same results give the same file.
     with matplotlib.rc_context({"svg.fonttype": "none", "svg.hashsalt": "requorum", "font.size": 9}):
-        canvas = Canvas(figsize=(9, 5.6), layout="constrained")
+        canvas = Canvas(figsize=(11, 6.4), layout="constrained")
         for axes, name in zip(canvas.subplots(2, 2).flat, names, strict=True):
             figures = [found[name] for _, found in sizes]
             series = (
@@ -28,10 +28,7 @@ def draw(sizes: Sequence[tuple[str, Mapping[str, Figure]]], names: Sequence[str]
             for label, color, shift, values in series:
                 bars = axes.bar([at + shift for at in range(len(sizes))], values, _WIDTH, color=color, label=label)
                 axes.bar_label(bars, [f"{one:.1f}" if one < 20 else f"{one:.0f}" for one in values], padding=2)
-            labels = [
-                size if name == "memory" else f"{size}\n{found[name].ratio:.2f} ×"  # its target is not a ratio
-                for size, found in sizes
-            ]
+            labels = [f"{size}\n{found[name].ratio:.2f} ×" for size, found in sizes]
             axes.set_xticks(range(len(sizes)), [label.replace(", ", ",\n") for label in labels])
             axes.set_title(f"{figures[0].title} ({figures[0].unit})", loc="left", fontweight="bold")
             axes.margins(y=0.12)

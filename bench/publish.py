@@ -14,11 +14,12 @@ from bench.targets import Figure
 from bench.timed import PROJECT
 
 BEGIN, END = "<!-- Written by `python -m bench.publish`. -->\n", "<!-- End of the written part. -->\n"
-ROWS = ("first_write", "without_writes", "seconds", "memory")
+PLOTTED = ("first_write", "without_writes", "seconds", "total_cpu")
+COLUMNS = (*PLOTTED, "memory")
 """The figures that the page shows. The benchmark prints more."""
 
 Series = dict[str, dict[str, Any]]
-"""The results of one setup, by the title of their column."""
+"""The results of one setup, by the title of their row."""
 
 
 def main(words: Sequence[str]) -> int:
@@ -30,7 +31,7 @@ def main(words: Sequence[str]) -> int:
         text = with_results(arguments.page.read_text(encoding="utf-8"), setups, image.name)
         from bench.plot import draw
 
-        draw([(name, _figures(one)) for name, one in next(iter(setups.values())).items()], ROWS, image)
+        draw([(name, _figures(one)) for name, one in next(iter(setups.values())).items()], PLOTTED, image)
         arguments.page.write_text(text, encoding="utf-8")
     except ImportError as error:
         print(f"bench: {error}; run: tox -e bench-publish -- FILE", file=sys.stderr)
@@ -44,7 +45,7 @@ def main(words: Sequence[str]) -> int:
 
 
 def merge(results: Sequence[Mapping[str, Any]]) -> dict[str, Series]:
-    """Group results by their setup, ordered by case and size. A later result replaces an earlier one of its column."""
+    """Group results by their setup, ordered by case and size. A later result replaces an earlier one of its row."""
     setups: dict[str, Series] = {}
     for result in results:
         machine = f"{result['machine']['cores']} cores and {result['machine']['memory'] / 2**30:.0f} GiB"
@@ -71,14 +72,12 @@ def with_results(page: str, setups: Mapping[str, Series], image: str) -> str:
 
 
 def _table(setup: str, series: Series) -> str:
-    sizes = list(series.values())
-    figures = [_figures(one) for one in sizes]
-    rows = [
-        ["Requorum / bare commands", *series],
-        ["---"] * (len(sizes) + 1),
-        *([figures[0][name].title, *(_cell(one[name]) for one in figures)] for name in ROWS),
-        ["rounds", *(str(len(one["rounds"])) for one in sizes)],
-    ]
+    titles = _figures(next(iter(series.values())))
+    heading = ["Requorum / bare commands", *(titles[name].title for name in COLUMNS), "rounds"]
+    rows = [heading, ["---"] * len(heading)]
+    for title, result in series.items():
+        figures = _figures(result)
+        rows.append([title, *(_cell(figures[name]) for name in COLUMNS), str(len(result["rounds"]))])
     return f"With {setup}:\n\n" + "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 

@@ -155,14 +155,23 @@ def result(text: str, seconds: float, etcd: str = "3.4.23", case: str = "empty")
     return {**setup, "sizes": [{**one, "case": case, "figures": figures}]}
 
 
-def test_publishing_replaces_only_the_results_and_has_a_column_per_case_and_size() -> None:
+def test_publishing_replaces_only_the_results_and_has_a_row_per_case_and_size() -> None:
     page = (PROJECT / "docs/performance.md").read_text(encoding="utf-8")
     setups = publish.merge(
         [result("200", 9, case="dead"), result("2GB", 20), result("200", 11), result("200", 15, etcd="3.2.21")]
     )
     text = publish.with_results(page, setups, "plot.svg")
-    assert "| whole recovery | 11.0 / 10.0 s = **1.10** | 20.0 / 10.0 s = **2.00** | 9.0 / 10.0 s" in text
-    assert "| 200 keys | 2 GB | 200 keys, dead |\n" in text
-    assert "| whole recovery | 15.0 / 10.0 s = **1.50** |\n" in text
+    written = text.partition(publish.BEGIN)[2].partition(publish.END)[0]
+    rows = [
+        line.strip("| ").split(" | ") for line in written.splitlines() if line.startswith("| ") and "---" not in line
+    ]
+    assert [(row[0], row[3]) for row in rows] == [
+        ("Requorum / bare commands", "whole recovery"),
+        ("200 keys", "11.0 / 10.0 s = **1.10**"),
+        ("2 GB", "20.0 / 10.0 s = **2.00**"),
+        ("200 keys, dead", "9.0 / 10.0 s = **0.90**"),
+        ("Requorum / bare commands", "whole recovery"),
+        ("200 keys", "15.0 / 10.0 s = **1.50**"),
+    ]
     assert publish.with_results(text, setups, "plot.svg") == text
     assert text.partition(publish.END)[2] == page.partition(publish.END)[2]
