@@ -68,18 +68,11 @@ def test_a_rebuild_is_rolled_back_from_another_machine(deploy, tmp_path):
     etcd = deploy()
     user = User(etcd, tmp_path)
     lose_quorum(etcd)
-    installed = []
-
-    def has_installed(record):
-        if record["kind"] == "change-ended" and record["step"].startswith("test_install"):
-            installed.append(record["host"])
-        return "etcd-0" in installed
-
     process = user.recover_until(begins("test_hold_names"))
     os.killpg(process.pid, signal.SIGCONT)
     assert "Another run is in progress" in user.run("recover", "--reports=elsewhere", exit=6)
     user.kill(process)
-    user.kill(user.recover_until(has_installed))
+    user.kill(user.recover_before("test_start_restored_cluster"))
     [old_wal] = etcd.volume(0).glob("requorum-*/old/wal/*.wal")
     inode = old_wal.stat().st_ino
     assert "ABORTED" in user.run("abort", "--reports=elsewhere")
@@ -124,7 +117,7 @@ def test_a_loop_restores_the_replicas_and_a_maintenance_pod_is_deleted(deploy, t
     old_ids = {entry["ID"] for entry in etcd.member_list(0)}
     lose_quorum(etcd)
     with restoring_replicas(etcd) as member_lists:
-        process = user.recover_until(begins("test_move_data_aside"))
+        process = user.recover_before("test_move_data_aside")
         etcd.namespace.admin("delete", "pod", "etcd-0")
         os.killpg(process.pid, signal.SIGCONT)
         assert "argocd app set shop" in user.finish(process, exit=1)

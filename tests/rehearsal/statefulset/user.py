@@ -100,6 +100,15 @@ class User:
         wait.until(has_record, "the recovery reaches the record", within=600, every=0.02)
         return process
 
+    def recover_before(self, function: str) -> subprocess.Popen[str]:
+        """Start today's runbook, and suspend it just before a step. It may end before that."""
+        plugin = ["-p", "tests.rehearsal.statefulset.suspension", f"--suspend-before={function}"]
+        options = ["--inventory=prod.yaml", "--reports=reports", f"--confirm={self.name}"]
+        process = self.start("pytest", str(self.checkout / "runbook"), *options, *plugin)
+        states = os.WSTOPPED | os.WEXITED | os.WNOHANG | os.WNOWAIT
+        wait.until(lambda: os.waitid(os.P_PID, process.pid, states), "the recovery reaches the step", within=600)
+        return process
+
     def kill(self, process: subprocess.Popen[str]) -> None:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
