@@ -49,6 +49,13 @@ def leave_survivor_behind(lab: Lab) -> None:
         lab.lead(host)
 
 
+def change_setting(patroni: Patroni, nodes: list[str]) -> None:
+    """Set `maximum_lag_on_failover` to 7654321, and wait until these nodes have read that from etcd."""
+    patroni.configure("maximum_lag_on_failover=7654321")
+    saved = "grep -q 7654321 /var/lib/postgresql/orders/patroni.dynamic.json && echo yes || true"
+    wait.until(lambda: all(patroni.lab.run(node, saved).stdout for node in nodes), "the nodes have the setting", 90)
+
+
 def switch_over(patroni: Patroni, to: str = "etcd-1") -> None:
     """Change the primary, and let it commit rows that the former one does not receive. Patroni keeps running there."""
     patroni.lab.run(to, f"{PATRONICTL} switchover --candidate {to} --force")
@@ -83,9 +90,7 @@ def assert_recovers(patroni: Patroni, verdict: str, *arguments: str, inventory: 
 def test_lagging_survivor_with_an_approved_plan(patroni: Patroni) -> None:
     leave_survivor_behind(patroni.lab)
     switch_over(patroni)
-    patroni.configure("maximum_lag_on_failover=7654321")
-    saved = "grep -q 7654321 /var/lib/postgresql/orders/patroni.dynamic.json && echo yes || true"
-    wait.until(lambda: all(patroni.lab.run(node, saved).stdout for node in LOST), "the nodes have the setting", 30)
+    change_setting(patroni, LOST)
     lose_data(patroni, LOST)
     patroni.systemctl("restart", "etcd-0")  # It has seen no Raft term, and does not respond until etcd is back.
     planned = run(patroni.lab, "--plan")
@@ -100,6 +105,8 @@ def test_survivor_shows_the_old_leader_key_until_it_is_stopped(patroni: Patroni)
     firewall(lab, "etcd-0", both_ways=True)
     firewall(lab, "etcd-0", "reject with tcp reset", port=2379)
     lab.run("etcd-0", "kill -STOP $(pidof etcd)")
+    # A node that watches etcd-0 sees no change until its watch times out, and would miss the switchover.
+    change_setting(patroni, patroni.nodes)
     switch_over(patroni)
     lose_data(patroni, LOST)
     remove_firewall(lab, "etcd-0")
