@@ -239,13 +239,13 @@ def change_settings(facts: HostFacts, values: Mapping[str, str]) -> list[Change]
 def start_joiner(facts: HostFacts, through: HostFacts, *, is_learner: bool = False) -> list[Change]:
     """Enable and start etcd. It is not ready until it has received the database of `through`, so the timeout allows for that.
 
-    A learner is restarted if it stalls (see `StallRestart`), unless it would have to load a large database again.
+    A learner is restarted if it stalls (see `StallRestart`). A database that arrives within a few seconds loads quickly too.
     """
     runtime = runtime_of(facts)
     starts = runtime.start(facts, seconds_to_load(through))
     if has_large_database(through):
         starts = [replace(one, receives_in=facts.conf.snap_dir) if isinstance(one, Start) else one for one in starts]
-    elif is_learner and _joiner_capabilities(facts, through).restarts_on_received_snapshot:
+    if is_learner and _joiner_capabilities(facts, through).restarts_on_received_snapshot:
         if_stalled = StallRestart(facts.conf.snap_dir, tuple(runtime.stop(replace(facts, activity=None))))
         starts = [
             replace(one, if_stalled=if_stalled) if isinstance(one, Start) and one.restarts_quickly else one

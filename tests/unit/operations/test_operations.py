@@ -98,7 +98,7 @@ def test_a_joiner_gets_time_to_receive_a_large_database() -> None:
 
 @pytest.mark.parametrize(
     ("is_learner", "version", "size", "restarts"),
-    [(True, "3.5.6", 1, True), (False, "3.5.6", 1, False), (True, "3.5.5", 1, False), (True, "3.5.6", 1 << 30, False)],
+    [(True, "3.5.6", 1, True), (False, "3.5.6", 1, False), (True, "3.5.5", 1, False), (True, "3.5.6", 1 << 30, True)],
     ids=["learner", "voter", "old etcd", "large database"],
 )
 def test_which_joiners_restart_if_they_stall(is_learner: bool, version: str, size: int, restarts: bool) -> None:
