@@ -9,13 +9,14 @@ import stat
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from requorum import progress
 from requorum.audit.decoding import decode
 from requorum.audit.integrity.sign import Signer
 from requorum.audit.journal.file import SEAL, START, Journal
 from requorum.audit.journal.records import BackupVerified, Run
+from requorum.parsing.backup_names import SUMS
 
 JOURNAL, REPORT, SUMMARY, ALLURE = "journal.jsonl", "report.html", "summary.json", "allure-results"
 ALLURE_PAGE, SIGNATURE = "allure.html", f"{SEAL}.sig"
@@ -97,7 +98,7 @@ def describe(path: Path) -> str:
 def seal_of(directory: Path, signer: str) -> Seal:
     """Return the seal of a directory as it is now. Raises OSError, or JournalError if the journal is damaged.
 
-    Backups are not read: the journal has their hashes.
+    Backups are not read: the journal has their hashes, or the hash of the checksum file that lists them.
     """
     cluster, run, head, records, known = "", "", START, 0, {}
     for entry in Journal(directory / JOURNAL).entries():
@@ -106,10 +107,24 @@ def seal_of(directory: Path, signer: str) -> Seal:
             cluster, run = entry.record.cluster, entry.record.run
         elif isinstance(entry.record, BackupVerified):
             known[entry.record.copy] = entry.record.sha256
+            known |= _read_listed_hashes(directory, entry.record)
     names = (name for name in walk(directory) if name not in (SEAL, SIGNATURE))
     return Seal(
         cluster, run, head, records, signer, {name: known.get(name) or describe(directory / name) for name in names}
     )
+
+
+def _read_listed_hashes(directory: Path, backup: BackupVerified) -> dict[str, str]:
+    """Return the hashes of a backup's files by path, if its record is that of a checksum file which has not changed."""
+    checksums = PurePosixPath(backup.copy)
+    path = directory / checksums
+    if checksums.name != SUMS or not path.is_file() or describe(path) != backup.sha256:
+        return {}
+    hashes = {}
+    for line in path.read_text(encoding="utf-8").splitlines():
+        digest, _, name = line.partition("  ")
+        hashes[str(checksums.parent / name)] = digest
+    return hashes
 
 
 def write_seal(directory: Path, seal: Seal, signer: Signer | None) -> str:

@@ -20,7 +20,7 @@ from requorum import cli
 from requorum.audit.integrity import seal as seals
 from requorum.audit.integrity.verify import Status, verify
 from requorum.audit.journal.file import Journal, JournalError
-from requorum.audit.journal.records import Noted
+from requorum.audit.journal.records import BackupVerified, Noted
 from requorum.audit.report.render import write_all
 from requorum.backups.format import Manifest, SavedFile
 from requorum.procedures.backup.verification import read_saved_snapshot
@@ -276,6 +276,22 @@ def test_sealing_takes_a_backups_hash_from_the_journal(tmp_path: Path) -> None:
     recorded = seals.describe(write_run(tmp_path) / BACKUP)
     (tmp_path / BACKUP).write_bytes(b"changed after it was verified")
     assert seals.seal_of(tmp_path, "").files[BACKUP] == recorded
+
+
+def test_sealing_takes_a_volumes_hashes_from_its_unchanged_checksum_file(tmp_path: Path) -> None:
+    volume = write_run(tmp_path) / "backup/etcd-0"
+    volume.mkdir()
+    (volume / "db").write_bytes(b"as it was fetched")
+    recorded = seals.describe(volume / "db")
+    (volume / "SHA256SUMS").write_text(f"{recorded}  db\n")
+    digest = seals.describe(volume / "SHA256SUMS")
+    Journal(tmp_path / "journal.jsonl").add(
+        BackupVerified("", "etcd-0", "/data", "backup/etcd-0/SHA256SUMS", digest, "")
+    )
+    (volume / "db").write_bytes(b"changed after it was verified")
+    assert seals.seal_of(tmp_path, "").files["backup/etcd-0/db"] == recorded
+    (volume / "SHA256SUMS").write_text(f"{'0' * 64}  db\n")
+    assert seals.seal_of(tmp_path, "").files["backup/etcd-0/db"] == seals.describe(volume / "db")
 
 
 def first_record(pattern: str, value: str) -> Callable[[Path], None]:
