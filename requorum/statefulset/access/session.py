@@ -139,7 +139,8 @@ class MemberShell:
         kubectl = self.session.kubectl
         pod = self.session.pod(self.name)
         if pod and pod.is_ours:
-            return PodShell(kubectl, self.name, self.name, shell_program(kubectl.target)).attempt(script, seconds)
+            shell = PodShell(kubectl, self.name, self.name, shell_program(kubectl.target))
+            return shell.attempt(script, seconds, is_repeatable=not change)
         words = ["exec", self.name, "-c", pod.container["name"] if pod else "etcd", "--", *_as_command(script)]
         result = kubectl.attempt(words, seconds=seconds, host=self.name, shown=script, is_repeatable=not change)
         if result.exit != 0 and "command terminated with exit code" not in result.stderr:

@@ -29,6 +29,8 @@ from requorum.threads import start_daemon
 WORK_DIR = "/requorum"
 TOOLS_DIR = f"{WORK_DIR}/tools"
 _QUIET_SECONDS = 120
+_IDLE_HANDSHAKE_SECONDS = 10
+"""An idle connection that has not answered by then was lost without notice."""
 _MAX_LINE = 1 << 16
 
 
@@ -46,19 +48,23 @@ class Exchange:
         self._output = connection.output
         self._marker = connection.marker
         self._moved_at = time.monotonic()
+        self._seconds = seconds
+        self._handshake_seconds: float | None = None
         self._has_ended = threading.Event()
         self.exit: int | None = None
         """The script's exit code, once its end marker has arrived."""
         self.errors = ""
         """The end of the errors of the script and of kubectl, once this is closed."""
-        start_daemon(self._kill_if_stalled, seconds)
+        start_daemon(self._kill_if_stalled)
 
-    def begin(self, request: Sequence[str]) -> bool:
+    def begin(self, request: Sequence[str], *, was_idle: bool = False) -> bool:
         """Let a script begin. Return False if the connection has failed before, so that it has not run."""
+        self._handshake_seconds = _IDLE_HANDSHAKE_SECONDS if was_idle else None
         quoted = shlex.join(request).replace("\n", "'\"$newline\"'")
         self.write(os.fsencode(f"\n{self._marker} {quoted}\n"))
         while received := self._output.readline(_MAX_LINE):
             if as_text(received).strip() == self._marker:
+                self._handshake_seconds = None
                 self.write(b"\n")
                 return True
         return False
@@ -109,9 +115,9 @@ class Exchange:
         connection.close()
         return None
 
-    def _kill_if_stalled(self, seconds: float) -> None:
+    def _kill_if_stalled(self) -> None:
         while not self._has_ended.wait(1):
-            if time.monotonic() - self._moved_at > seconds:
+            if time.monotonic() - self._moved_at > (self._handshake_seconds or self._seconds):
                 self._connection.process.kill()
 
 
@@ -132,12 +138,20 @@ class PodShell:
             exchange.write(stdin)
             return list(exchange.lines())
 
-    def attempt(self, command: str, seconds: float) -> Result:
-        """Run a step's command without input, and return its result whatever the exit code."""
-        began = time.monotonic()
-        with self._running(f"exec < /dev/null\n{command}", (), seconds) as exchange:
-            stdout = exchange.read_rest()
-        result = self._record(command, exchange, began, stdout)
+    def attempt(self, command: str, seconds: float, *, is_repeatable: bool = False) -> Result:
+        """Run a step's command without input, and return its result whatever the exit code.
+
+        If its connection is cut, it is repeated only if it `is_repeatable`.
+        """
+        backoff = self.kubectl.backoff()
+        while True:
+            began = time.monotonic()
+            with self._running(f"exec < /dev/null\n{command}", (), seconds) as exchange:
+                stdout = exchange.read_rest()
+            result = self._record(command, exchange, began, stdout)
+            was_cut = exchange.exit is None and is_transient_exec(result.stderr, is_repeatable=True)
+            if not (was_cut and is_repeatable and backoff.pause()):
+                break
         if exchange.exit is None:
             found = last_error(result.stderr) or f"It has not ended within {seconds:.0f} s, or its connection was lost."
             raise RemoteError(self.member, expected="the command runs in the pod", found=found, advice="Check the pod.")
@@ -184,7 +198,8 @@ class PodShell:
             connection = idle or self._connect()
             exchange = Exchange(connection, seconds)
             try:
-                if exchange.begin(request) or not (idle or _may_connect_again(connection, backoff)):
+                has_begun = exchange.begin(request, was_idle=idle is not None)
+                if has_begun or not (idle or _may_connect_again(connection, backoff)):
                     yield exchange
                     return
             finally:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import signal
+import time
+
 import pytest
 
 from requorum.remote import ConnectionLostError, RemoteError
 from requorum.statefulset.access import connections
+from requorum.statefulset.access import shell as shells
 
 OWN_CONNECTION = "echo $PPID"
 
@@ -47,6 +51,27 @@ def test_a_connection_that_was_lost_while_idle_is_replaced(shell, tmp_path):
     connection.process.wait()
     shell.kubectl.idle.keep(shell.pod, connection)
     assert shell.run('echo ran >> "$1"; cat "$1"', str(tmp_path / "runs")) == ["ran"]
+
+
+def test_an_idle_connection_that_does_not_answer_is_replaced_before_the_scripts_deadline(shell, monkeypatch):
+    monkeypatch.setattr(shells, "_IDLE_HANDSHAKE_SECONDS", 0.1)
+    shell.run("true")
+    connection = shell.kubectl.idle.take(shell.pod)
+    connection.process.send_signal(signal.SIGSTOP)
+    shell.kubectl.idle.keep(shell.pod, connection)
+    began = time.monotonic()
+    assert shell.run("echo ran", seconds=60) == ["ran"]
+    assert time.monotonic() - began < 60
+
+
+def test_only_a_repeatable_command_is_repeated_after_a_cut(shell, tmp_path):
+    cut_once = (
+        f"[ -e {tmp_path}/cut ] || {{ : > {tmp_path}/cut; echo connection reset >&2; kill -9 $PPID; exit; }}; echo ran"
+    )
+    with pytest.raises(RemoteError, match="connection reset"):
+        shell.attempt(cut_once, seconds=10)
+    (tmp_path / "cut").unlink()
+    assert shell.attempt(cut_once, seconds=10, is_repeatable=True).stdout == "ran\n"
 
 
 def test_a_script_that_has_begun_is_not_repeated(shell, tmp_path):
