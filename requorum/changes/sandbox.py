@@ -99,7 +99,7 @@ inside() {{  # in the network namespace
   done
   ask > answer 2> errors &
   query=$!
-  while kill -0 $query 2>/dev/null && kill -0 $etcd 2>/dev/null; do sleep 0.01; done
+  while kill -0 $query 2>/dev/null && kill -0 $etcd 2>/dev/null; do sleep 0.03; done
   kill -0 $etcd 2>/dev/null || {{
     {{ kill -9 $query; wait $query; }} 2>/dev/null
     echo "{ENDED}" >&2

@@ -104,7 +104,9 @@ def has_bump_copy(facts: HostFacts) -> bool:
         return False
     replaced = {aside_id(facts.own_marker.recovery), aside_id(facts.own_marker.recovery, "force")}
     has_old_data = facts.needs_verification and not replaced.isdisjoint(facts.machine.data_aside)
-    return bump_stage(facts) is not None or has_old_data
+    stage = bump_stage(facts)
+    may_precede_backup = stage is Stage.PARTIAL and not facts.fenced  # It was begun in the background.
+    return (stage is not None and not may_precede_backup) or has_old_data
 
 
 def is_swapping(facts: HostFacts) -> bool:

@@ -76,7 +76,9 @@ if type -P docker > /dev/null; then
       echo "container=$(base64 -w0 "$file") $(base64 -w0 "${file%/*}/hostconfig.json")"
     done
   fi
-  for path in "$root"/volumes/*/_data/{,*/}member/snap; do [ ! -d "$path" ] || echo "volume_data=${path%/snap}"; done
+  for path in "$root"/volumes/*/_data/{,*/}member/snap; do
+    [[ ! -d $path || $path == */openshift-backup-restore-*/member/snap ]] || echo "volume_data=${path%/snap}"
+  done
 fi
 """
 """Shell: prints a line for `parse` per container that may run etcd. The lines contain secrets. Needs `ENGINE`."""

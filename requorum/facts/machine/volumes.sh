@@ -29,6 +29,7 @@ unused_volume_data() {
         printf "%s\n" "$root"/*/_data/*/member/snap/db
     done' "$inside" "${roots[@]}" | sort -u | while IFS= read -r database; do
         member=${database%/snap/db}
+        [[ $member != */openshift-backup-restore-*/member ]] || continue # A recovery has staged this copy.
         if [[ -s $database && ! $member -ef $data/member ]] && ! is_open_in_etcd "$database"; then
             printf '%s//' "$member"
         fi

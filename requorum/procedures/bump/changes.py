@@ -27,7 +27,7 @@ from requorum.facts.marker import DatabaseBump
 from requorum.facts.restore import Stage
 from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
-from requorum.procedures.restore.changes import at_stage, finish_staging
+from requorum.procedures.restore.changes import TAKE_TURN, at_stage, finish_staging
 from requorum.remote import Remote
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.sync import SYNC_PROGRAM
@@ -48,9 +48,6 @@ _COPY_TITLE = "copy the data to the staging directory"
 
 FLUSH = f'{SYNC_PROGRAM} "$part"/member/snap/db "$part"/member/wal/*.wal'
 """Writes the large files of the copy to the disk."""
-
-_TAKE_TURN = """exec {turn}< "${part%/*}" && flock "$turn" 2>/dev/null"""
-"""Waits for a command that a killed run has left working in the background. Such a command has no host lock."""
 
 _IS_ALONE = """members=$(request member list) || return 1
 voters=$(($(grep -o '"ID":' <<< "$members" | wc -l) - $(grep -o '"isLearner":true' <<< "$members" | wc -l)))
@@ -205,7 +202,7 @@ ls "$part/member/snap" || return 1"""
     def _run(self, shell: Shell, title: str, body: str) -> str:
         """Run one part of the change, and return its output."""
         paths = f"part={quote(self._path(Stage.PARTIAL))} staged={quote(self._path(Stage.STAGED))}"
-        script = f"{TOOL}\nset -o pipefail\n{paths}\n{_TAKE_TURN}\nact() {{\n{body}\n}}\nact\n"
+        script = f"{TOOL}\nset -o pipefail\n{paths}\n{TAKE_TURN}\nact() {{\n{body}\n}}\nact\n"
         recorded = filtered(f"#: {title}\n{with_watch(script)}", recorded_errors)
         result = shell.run(recorded, seconds=self.seconds + 30, change=self.takes_host_lock)
         if result.exit != 0:

@@ -31,6 +31,9 @@ owner_for() {  # prints UID:GID for etcd's files in directory $1: those of user 
 }
 """
 
+TAKE_TURN = """exec {turn}< "${part%/*}" && flock "$turn" 2>/dev/null"""
+"""Shell: waits for a command that an earlier run has left working on `$part`. In the background it has no host lock."""
+
 _DATABASE_STATE = """database_state() { stat -c '%s %y' "$1/member/snap/db"; }  # every start of etcd changes it"""
 
 
@@ -220,8 +223,8 @@ class DiscardRestored(RemoveStaging):
 
     wal_dir: str = ""
 
-    seconds = 120
-    """Allow for deleting a large database."""
+    seconds = 600
+    """Allow for a copy that is still being made, and for deleting a large database."""
 
     def describe(self) -> str:
         return f"rm -r {quote(self.staging)}.*    (and the restored data, if it is in place and unused)"
@@ -231,6 +234,7 @@ class DiscardRestored(RemoveStaging):
 part={_path(self.staging, Stage.PARTIAL)} installed={_path(self.staging, Stage.INSTALLED)} wal={quote(self.wal_dir)}
 staged={_path(self.staging, Stage.STAGED)} data=${{part%/*}}
 [ ! -e {_path(self.staging, Stage.STARTED)} ] || {{ echo "The restored cluster has been started." >&2; return 1; }}
+[ ! -d "$part" ] || {{ {TAKE_TURN}; }}
 rm -rf "$part" || return 1
 if [ -d "$installed" ]; then
   ! etcd_lives || {{ echo "etcd is running, so the restored data was not removed" >&2; return 1; }}

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from requorum.diagnosis.patroni import PatroniPlan
+from requorum.facts.bump import has_bump_copy
 from requorum.procedures.bump import early_copy
+from requorum.procedures.restore.changes import DiscardRestored
 from tests.unit.builders import emptied, inventory, recovery_marker, stopped
+from tests.unit.local_shell import LocalShell
 from tests.unit.procedures.bump.test_bump import STAGING, current, decided
 
 USED = 100 << 20
@@ -36,3 +41,20 @@ def test_each_obstacle_prevents_it(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         data_entries=("member", f"{STAGING}.part") if obstacle == "earlier copy" else ("member",),
     )
     assert early_copy.is_worthwhile(run, survivor) == (not obstacle)
+
+
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_partial_copy_implies_a_backup_only_on_a_fenced_survivor(is_fenced: bool) -> None:
+    survivor = stopped(0, fenced=is_fenced, marker=recovery_marker())
+    assert has_bump_copy(current(survivor, data_entries=("member", f"{STAGING}.part"))) == is_fenced
+
+
+def test_discarding_waits_for_a_command_that_still_works_on_the_copy(tmp_path: Path) -> None:
+    (tmp_path / "copy.part").mkdir()
+    directory = os.open(tmp_path, os.O_RDONLY)
+    fcntl.flock(directory, fcntl.LOCK_EX)
+    with ThreadPoolExecutor() as pool:
+        discarded = pool.submit(DiscardRestored("etcd-0", str(tmp_path / "copy")).do, LocalShell())
+        has_waited = not wait([discarded], timeout=1).done
+        os.close(directory)
+    assert (has_waited, discarded.result(), (tmp_path / "copy.part").exists()) == (True, True, False)
