@@ -12,6 +12,7 @@ import socket
 import subprocess
 import time
 import zlib
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -30,10 +31,18 @@ def until(what: str, condition: Callable[[], bool], seconds: float = 90) -> None
         time.sleep(0.02)
 
 
+_recent_ports: deque[int] = deque(maxlen=200)
+
+
 def free_port() -> int:
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return int(found.getsockname()[1])
+    """Return an unused port. Until a member listens on it, the kernel may offer it again, so recent ones are skipped."""
+    while True:
+        with socket.socket() as found:
+            found.bind(("127.0.0.1", 0))
+            port = int(found.getsockname()[1])
+        if port not in _recent_ports:
+            _recent_ports.append(port)
+            return port
 
 
 @dataclass(frozen=True)
