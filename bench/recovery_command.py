@@ -14,7 +14,7 @@ from typing import Any
 from bench import command, evidence, runbook, sizes, targets
 from bench.command import print_table, say
 from bench.filled import Filled, etcd_version
-from bench.recovery_rounds import BUMP, CASES, DEAD, EMPTY, POWER_LOSS, TAIL, Bench, RecoveryLeg
+from bench.recovery_rounds import BUMP, CASES, DEAD, EMPTY, POWER_LOSS, TAIL, WITH_BUMP, Bench, RecoveryLeg
 from bench.rounds import in_turns
 from bench.targets import Figure
 from lab import Lab, Spec, state
@@ -128,7 +128,7 @@ class _Session:
 
     def _runbook(self) -> RecoveryLeg:
         leg = _shown("Requorum", self._bench.runbook())
-        if self._bench.case not in (DEAD, BUMP) and not targets.is_large(self._size):
+        if self._bench.case not in (DEAD, *WITH_BUMP) and not targets.is_large(self._size):
             self._sealing.append(evidence.seconds(self._bench.reports))
         if self._arguments.reports is None:
             shutil.rmtree(self._bench.reports)  # it has copies of the data

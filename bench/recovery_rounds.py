@@ -22,14 +22,16 @@ from lab.spec import Host
 from lab.writer import Write
 from requorum.etcd.bump import MARGIN
 
-EMPTY, DEAD, BUMP, TAIL, POWER_LOSS = "empty", "dead", "bump", "tail", "power-loss"
+EMPTY, DEAD, BUMP, COMPACTED, TAIL, POWER_LOSS = "empty", "dead", "bump", "compacted", "tail", "power-loss"
 CASES = {
     EMPTY: "the lost hosts come back empty",
     DEAD: "they stay off, and the clock starts with the --lost command that a refusal has printed",
     BUMP: "as empty, with a Kubernetes key, so Requorum bumps the revision",
+    COMPACTED: "as bump, and the data has a compaction and later history, as that of Kubernetes has",
     TAIL: "as empty, and the survivor has uncommitted WAL entries",
     POWER_LOSS: "as empty, and the survivor loses power too, under write load",
 }
+WITH_BUMP = (BUMP, COMPACTED)
 _WITH_TAIL = (TAIL, POWER_LOSS)
 _KUBERNETES_KEY = b"/registry/configmaps/default/bench"
 WRITERS = 8
@@ -103,7 +105,7 @@ class Bench:
             return done
 
         break_down = partial(steps.of_runbook, self.reports)
-        return _require_data(self._measure(earlier, recover, break_down, bumps=self.case == BUMP))
+        return _require_data(self._measure(earlier, recover, break_down, bumps=self.case in WITH_BUMP))
 
     def _measure(
         self,
@@ -153,7 +155,9 @@ class Bench:
             return self._cut_power_under_load(lost)
         if self.case == TAIL:
             tail.grow(lab, survivor)
-        if self.case == BUMP:
+        if self.case == COMPACTED:
+            self._compact(survivor)
+        if self.case in WITH_BUMP:
             with closing(lab.client(survivor, 30)) as client:
                 client.put(_KUBERNETES_KEY, b"1")
         lab.break_hosts(lost, "dead" if self.case == DEAD else "destroyed")
@@ -161,6 +165,14 @@ class Bench:
         with closing(lab.client(survivor, 30)) as client:
             wait.until(lambda: not client.has_leader(), f"{survivor.name} knows that it has no leader", 30, every=0.2)
         return []
+
+    def _compact(self, host: Host) -> None:
+        """Compact the history before the loaded revision, and write a key that will get a newer version."""
+        patience = self.filled.patience
+        compact = f"--command-timeout={patience:.0f}s compact --physical {self.filled.content.revision - 1}"
+        self.lab.etcdctl(host, compact, timeout=patience)
+        with closing(self.lab.client(host, patience)) as client:
+            client.put(_KUBERNETES_KEY, b"0")
 
     def _cut_power_under_load(self, lost: list[Host]) -> list[Write]:
         lab, survivor = self.lab, self._survivor
@@ -191,14 +203,16 @@ class Bench:
             raise LabError(f"expected every host with power as a voting member, found {members}")
         if bumps != (revision > MARGIN):
             raise LabError(f"expected {'a' if bumps else 'no'} revision bump, found the revision {revision}")
-        # A bump compacts the revision of the original hash, so the members are compared with each other instead.
-        if bumps and len({self.filled.hash_at(host, revision) for host in hosts}) > 1:
+        # A compaction or a bump changes the original hash, so the members are compared with each other instead.
+        has_original_hash = not bumps and self.case != COMPACTED
+        if not has_original_hash and len({self.filled.hash_at(host, revision) for host in hosts}) > 1:
             raise LabError(f"the members have different hashes at revision {revision}")
 
         def errors(host: Host) -> list[str]:
             with closing(lab.client(host, 30)) as client:
                 lost = writer.missing(acknowledged, client.read_all(prefix=writes.PREFIX.encode()))
-            return [*self.filled.differences(host, with_hash=not bumps), *(f"{host.name}: {one}" for one in lost)]
+            differences = self.filled.differences(host, with_hash=has_original_hash)
+            return [*differences, *(f"{host.name}: {one}" for one in lost)]
 
         return tuple(error for found in in_parallel(errors, hosts) for error in found)
 

@@ -7,7 +7,7 @@ from bisect import bisect
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from bench.recovery_rounds import BUMP, DEAD, EMPTY, RecoveryLeg
+from bench.recovery_rounds import DEAD, EMPTY, WITH_BUMP, RecoveryLeg
 from bench.rounds import Round
 from bench.sizes import Size
 
@@ -59,7 +59,7 @@ def _limits(size: Size, case: str) -> dict[str, float]:
     """Return the highest ratio that each figure may have."""
     if case == DEAD:
         return {_AGAINST_BEST: 2.5}
-    if case == BUMP:
+    if case in WITH_BUMP:
         return {"without_writes": 1.2, "seconds": 1.7}
     without_writes = (0.9, 0.8, 0.6)[bisect((LARGE, VERY_LARGE), size.bytes)]
     limits = {"without_writes": without_writes, "seconds": 1.4, "etcd_memory": 1.2, "etcd_memory_serving": 1.2}
