@@ -85,8 +85,18 @@ class Starter:
         return check_running(hosts, hosts)
 
     def _probe(self) -> list[HostFacts]:
-        cluster, found = self._cluster, self._cluster.diagnosis
-        names = [f.name for f in cluster.reached if f.name in {*found.members, *found.to_start} - {*self._without}]
+        found = self._cluster.diagnosis
+        return self._probe_hosts({*found.members, *found.to_start})
+
+    def _find_hung_learners(self) -> list[HostFacts]:
+        """Return the joiners that keep their data and hang. They are not started here, but may hang for the same cause."""
+        found = self._cluster.diagnosis
+        learners = set(found.joiners) - {*found.others, *found.members, *found.to_start}
+        return [facts for facts in self._probe_hosts(learners) if facts.hung_process]
+
+    def _probe_hosts(self, wanted: set[str]) -> list[HostFacts]:
+        cluster = self._cluster
+        names = [facts.name for facts in cluster.reached if facts.name in wanted and facts.name not in self._without]
         hosts = [
             cluster.member(name).read_facts("process", "api", "mark", "conf", "certificates", "machine")
             for name in names
@@ -112,7 +122,8 @@ class Starter:
             return []
         for facts in started:
             executor.apply(record_exit(facts, describe_failure(facts)))
-        return [unknown_cause_problem(started, has_quorum=len(failed) < len(hosts), may_restart=False)]
+        not_serving = [*started, *self._find_hung_learners()]
+        return [unknown_cause_problem(not_serving, has_quorum=len(failed) < len(hosts), may_restart=False)]
 
     def _explain(self, executor: Executor, reasons: Mapping[str, str]) -> list[Problem]:
         """Record why these hosts' members have exited, and find out whether their data is the cause."""
