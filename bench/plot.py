@@ -27,9 +27,9 @@ def draw(sizes: Sequence[tuple[str, Mapping[str, Figure]]], names: Sequence[str]
             )
             for label, color, shift, values in series:
                 bars = axes.bar([at + shift for at in range(len(sizes))], values, _WIDTH, color=color, label=label)
-                axes.bar_label(bars, [f"{one:.1f}" if one < 20 else f"{one:.0f}" for one in values], padding=2)
+                axes.bar_label(bars, [f"{one:.1f}" if one < 10 else f"{one:.0f}" for one in values], padding=2)
             labels = [f"{size}\n{found[name].ratio:.2f} ×" for size, found in sizes]
-            axes.set_xticks(range(len(sizes)), [label.replace(", ", ",\n") for label in labels])
+            axes.set_xticks(range(len(sizes)), [label.replace(", ", "\n") for label in labels])
             axes.set_title(f"{figures[0].title} ({figures[0].unit})", loc="left", fontweight="bold")
             axes.margins(y=0.12)
             axes.spines[["top", "right"]].set_visible(False)

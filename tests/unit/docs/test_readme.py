@@ -18,6 +18,13 @@ def cells_of(page: str, label: str) -> list[str]:
     return row.strip("| ").split(" | ")[1:]
 
 
+def published_times(section: str, table: str, row: str) -> dict[str, str]:
+    """Return a row of the performance page by column, without the ratios."""
+    titles = cells_of(section, table)
+    cells = cells_of(section, row)
+    return {title: cell.partition(" = ")[0] for title, cell in zip(titles, cells, strict=True)}
+
+
 def test_the_step_is_a_whole_step_of_the_runbook() -> None:
     [step] = re.findall(r"```python\n(@step.*?)\n```", README, re.DOTALL)
     definitions = []
@@ -26,12 +33,14 @@ def test_the_step_is_a_whole_step_of_the_runbook() -> None:
     assert step in definitions
 
 
-@pytest.mark.parametrize("size", ["200 keys", "200 MB", "2 GB"])
-def test_the_times_are_those_of_the_benchmark(size: str) -> None:
-    column = cells_of(PERFORMANCE, "Requorum / bare commands").index(size)
-    published = []
-    for measurement in ("time without writes", "whole recovery"):
-        cell = cells_of(PERFORMANCE, measurement)[column]
-        [(requorum, bare_commands)] = re.findall(r"([\d.]+) / ([\d.]+) s", cell)
-        published += [f"{requorum} s", f"{bare_commands} s"]
-    assert cells_of(README, size) == published
+@pytest.mark.parametrize("row", ["200 keys", "200 MB", "2 GB", "200 MB, bump", "2 GB, bump"])
+def test_the_times_are_those_of_the_benchmark(row: str) -> None:
+    published = published_times(PERFORMANCE, "Requorum / bare commands", row)
+    expected = [published[title.lower()] for title in cells_of(README, "Data")]
+    assert cells_of(README, row.replace(", bump", " with a revision bump")) == expected
+
+
+def test_the_time_of_the_statefulset_is_that_of_its_benchmark() -> None:
+    section = PERFORMANCE.partition("## Rebuilding a StatefulSet")[2]
+    published = published_times(section, "Requorum / script", "200 MB")
+    assert cells_of(README, "200 MB in a StatefulSet")[-1] == published["whole rebuild"]
