@@ -18,7 +18,8 @@ from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.tail.test_hash_of_keys import put
 from tests.tail.test_inspect import stop
 
-QUOTA = 2_000_000
+QUOTA = 16_000_000
+"""Free pages vary with the timing of etcd's commits. They must stay below a quarter of a database that has only live keys."""
 
 
 def run_requorum(capfd: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
