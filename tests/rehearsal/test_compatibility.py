@@ -15,6 +15,7 @@ from lab.writer import Write, read_all
 from requorum.audit.integrity.verify import Status
 from requorum.etcd.bump import MARGIN
 from tests.encrypted_backups import new_key
+from tests.rehearsal import data_only
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import firewall, healthy_with_writes, joins_later, stop, take_port
 from tests.rehearsal.kubeadm_clusters import VERSION, leftovers, process_ids
@@ -47,7 +48,7 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.test_bump import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.test_full_quota import out_of_space
 from tests.rehearsal.test_replace_members import tear_a_page
-from tests.releases import FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD
+from tests.releases import FIFTH, FIRST, FOURTH, SECOND, SEVENTH, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -59,7 +60,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@sampled(FIRST, SIXTH)
+@sampled(FIRST, SEVENTH)
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -85,7 +86,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, always=SIXTH)
+@sampled(FIRST, always=SEVENTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -102,7 +103,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIRST, SIXTH)
+@sampled(FIRST, SEVENTH)
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -125,7 +126,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@sampled(SECOND, SIXTH, since=SECOND)
+@sampled(SECOND, SEVENTH, since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -203,7 +204,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(SIXTH, since=FOURTH)
+@sampled(SEVENTH, since=FOURTH)
 def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -230,7 +231,7 @@ def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Rel
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(SIXTH, since=FOURTH)
+@sampled(SEVENTH, since=FOURTH)
 def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     """After the compaction, the old keys must come from the snapshot that the release saved."""
     original, host = fill(lab3), lab3.hosts[0]
@@ -247,7 +248,7 @@ def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(SIXTH, since=FOURTH)
+@sampled(SEVENTH, since=FOURTH)
 def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = with_damaged_pages(lab3)
     before = lab3.checksums()
@@ -319,6 +320,28 @@ def test_an_undelete_starts_the_controller_manager_that_the_release_stopped(labs
     assert key in read_all(lab, host)
     assert process_ids(lab, "kube-controller-manager", [host]) != [""]
     assert leftovers(lab, [host]) == []
+
+
+@sampled(SEVENTH, since=SEVENTH)
+@pytest.mark.parametrize("topology", ["docker-run", pytest.param("supervisord", marks=pytest.mark.full)])
+def test_a_data_only_recovery_that_the_release_began_is_aborted_or_resumed(
+    labs: Labs, release: Release, tmp_path: Path, topology: str
+) -> None:
+    """The release leaves its fence and its observed.json on every host, and no etcd running."""
+    lab = labs(topology=topology)
+    writes = written(lab, 50)
+    data_only.empty(lab, lab.hosts[1:])
+    data_only.init(lab, tmp_path)
+    release.kill(lab, before=BEFORE_THE_FORCED_START)
+    assert len([line for line in left_behind(lab) if line.endswith("/proxy")]) == 3
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
+    assert left_behind(lab) == []
+    lab.wait_peers_listen(lab.hosts[:1])
+
+    killed = release.kill(lab, after="MoveAside")
+    done = data_only.recover(lab, writes, verdict="unfinished")
+    assert done.summary["recovery"] == killed.folder.name
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
 @sampled()

@@ -259,6 +259,8 @@ class Checker(ast.NodeVisitor):
             return self._instances[called]
         if called == UNKNOWN and isinstance(node.func, ast.Attribute) and node.func.attr == "get":
             return value_of(self.visit(node.func.value))
+        if called == UNKNOWN and isinstance(node.func, ast.Attribute) and node.func.attr == "items":
+            return Instance(list[tuple[None, value_of(self.visit(node.func.value)).type]])
         if called is map and isinstance(arguments[0], Method):
             return Instance(list[annotation_of(arguments[0].function, "return")])
         if called is sorted:

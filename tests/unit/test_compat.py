@@ -28,10 +28,10 @@ from requorum import _compat, api
 from requorum.engine.roles import LocalRole
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.statefulset.api import On
-from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SIXTH, THIRD, check_out
+from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SEVENTH, SIXTH, THIRD, check_out
 from tests.unit.released_steps import Checker
 
-COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159, SIXTH: 193}
+COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159, SIXTH: 193, SEVENTH: 202}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ import pytest
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.facts.marker import LAST_RESTORE, PLAIN_RESTORE, describe_restore, parse_marker
 from requorum.statefulset.facts.objects import OWNER_LABEL, PURPOSE_LABEL
-from tests.releases import RELEASES, SIXTH, check_out
+from tests.releases import RELEASES, SEVENTH, SIXTH, check_out
 from tests.unit.statefulset.builders import workload
 
 # The release runs this. No field has its default, so a field that is no longer read makes a difference.
@@ -37,6 +38,18 @@ print(json.dumps({
     "restore": {marker.LAST_RESTORE: marker.describe_restore(request, "c1")},
     "labels": [objects.OWNER_LABEL, objects.PURPOSE_LABEL],
 }))
+"""
+
+FENCE_WRITER = """
+import json, os
+from requorum.statefulset.facts import fence, marker
+
+assert marker.__file__.startswith(os.getcwd())
+fenced = fence.Fence("run", ("etcd-1", "etcd-2"), 3, 1, True, "c1")
+rebuild = marker.Rebuild("run", ("etcd-0",), old_ids=("c0",))
+settings = {"etcd-0": {"data-dir": "/data"}}
+unfinished = marker.Marker("run", "ops", 3, 2, rebuild=rebuild, fence=fenced, settings=settings, template="etcd-7d")
+print(json.dumps({fence.FENCE: fenced.text(), marker.MARKER: unfinished.text()}))
 """
 
 
@@ -78,3 +91,12 @@ def test_a_finished_restore_has_the_same_record(stored: dict[str, Any]) -> None:
 
 def test_the_pods_have_the_same_labels(stored: dict[str, Any]) -> None:
     assert stored["labels"] == [OWNER_LABEL, PURPOSE_LABEL]
+
+
+@pytest.mark.parametrize("commit", RELEASES[RELEASES.index(SEVENTH) :])
+def test_the_fence_of_lost_pods_is_read_whole(commit: str, tmp_path: Path) -> None:
+    checkout = check_out(commit, tmp_path, "requorum")
+    written = json.loads(subprocess.check_output([sys.executable, "-c", FENCE_WRITER], cwd=checkout))
+    statefulset = workload(metadata={"annotations": written})
+    assert_keeps(json.loads(statefulset.fence.text()), json.loads(written["requorum/fence"]))
+    assert_keeps(json.loads(parse_marker(statefulset).text()), json.loads(written["requorum/recovery"]))

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from lab import wait
 from lab.statefulset import faults
 from requorum.audit.integrity.verify import Status
 from tests.rehearsal.released_runs import Release, assert_fully_readable, sampled
 from tests.rehearsal.statefulset.test_interruptions import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import PROJECT, User, begins
-from tests.releases import SIXTH
+from tests.releases import SEVENTH, SIXTH
 
 pytestmark = pytest.mark.rehearsal
 
@@ -49,7 +50,7 @@ def assert_resumed(user: User, release: Release) -> None:
     assert_fully_readable(killed, release, Status.UNSEALED)
 
 
-@sampled(SIXTH, since=SIXTH)
+@sampled(SEVENTH, since=SIXTH)
 def test_a_rebuild_that_the_release_began_is_aborted_or_resumed(user: User, release: Release) -> None:
     etcd = user.etcd
     lose_quorum(etcd)
@@ -84,3 +85,23 @@ def test_the_released_steps_restore_a_released_backup_with_todays_library(user: 
     user.pytest("runbook", f"--confirm={user.name}", f"--restore={manifest.parent}", "--accept-loss")
     user.assert_recovered()
     user.pytest("checks")
+
+
+@sampled(SEVENTH, since=SEVENTH)
+def test_the_pods_that_the_release_fenced_are_replaced(deploy, release: Release, tmp_path: Path) -> None:
+    """The release is killed once it has set the fence. Today's code finishes that rebuild, and later lifts the fence."""
+    etcd = deploy(nodes=("node-0", "node-0", "cp-0"))
+    user = User(etcd, tmp_path, checkout=release.checkout)
+    etcd.lab.power_off("node-0")
+    wait.until(lambda: not etcd.is_serving(2), "the quorum is lost", within=60, every=1)
+    lost = ("--lost=etcd-0", "--lost=etcd-1")
+    user.kill(user.recover_until(begins("test_compare_with_snapshot"), *lost))
+    assert {"requorum/fence", "requorum/recovery"} <= etcd.statefulset()["metadata"]["annotations"].keys()
+    later = upgraded(user)
+    later.run("recover", *lost)
+    assert "[pod-fenced]" in later.run("check", exit=1)
+    replace_them = later.advised("python -m requorum recover")[2:]
+    etcd.lab.boot("node-0")
+    wait.until(lambda: list(etcd.namespace.pods()) == ["etcd-2"], "the old pods are gone", within=300, every=1)
+    later.python(*replace_them, "--confirm", user.name)
+    later.assert_recovered()
