@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
+from requorum.etcd.config.values import FALSE_SPELLINGS, is_true
 
 if TYPE_CHECKING:
     from requorum.etcd.storage.mvcc import KeyRange
@@ -69,9 +70,9 @@ def resolve_switches(words: list[str]) -> list[str]:
     resolved: list[str] = []
     for word in words[:end]:
         flag, _, value = word.partition("=")
-        if flag in _SWITCHES and value.lower() in ("true", "t", "1"):
+        if flag in _SWITCHES and is_true(value):
             resolved.append(flag)
-        elif flag in _SWITCHES and value.lower() in ("false", "f", "0"):
+        elif flag in _SWITCHES and value in FALSE_SPELLINGS:
             resolved = [earlier for earlier in resolved if earlier != flag]
         else:
             resolved.append(word)

@@ -25,6 +25,7 @@ from requorum.etcd.config.unit_force import (
     overlay_for,
     plain_overlay,
 )
+from requorum.etcd.config.values import parse_integer
 from requorum.facts.deployment.discovery_errors import advise_commands
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import Process
@@ -195,10 +196,9 @@ def _timers(facts: HostFacts, *, leads_joins: bool) -> Mapping[str, str]:
         return {}
     if not leads_joins:
         return FAST_ELECTION
-    configured = [facts.conf.get(name) or default for name, default in DEFAULT_ELECTION.items()]
-    if has_large_database(facts) or not all(value.isdecimal() for value in configured):
+    heartbeat, election = (parse_integer(facts.conf.get(name) or default) for name, default in DEFAULT_ELECTION.items())
+    if has_large_database(facts) or heartbeat is None or election is None:
         return {}
-    heartbeat, election = map(int, configured)
     return DEFAULT_ELECTION if 2 * heartbeat <= int(DEFAULT_ELECTION["election-timeout"]) < election else {}
 
 

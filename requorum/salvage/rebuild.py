@@ -11,8 +11,9 @@ from pathlib import Path
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA, has_room, suggest_quota
+from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
 from requorum.diagnosis.wording import command, lines
+from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.detach import plan_emptying

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 from requorum import bundle
 from requorum.diagnosis.wording import command, lines
+from requorum.etcd.config.values import is_true
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import TRUE
 from requorum.facts.pki.ca import is_valid, public_pem
 from requorum.facts.pki.certificates import trusted_by
 from requorum.facts.state.login import ClientCertificate
@@ -22,7 +22,7 @@ _CERTIFICATE_LINE = command("auth: {cert: /path/on/the/hosts/root.crt, key: /pat
 
 def accepts_common_name(facts: HostFacts) -> bool:
     uses_tls = any(url.startswith("https:") for url in facts.conf.client_urls)
-    return uses_tls and facts.conf.get("client-cert-auth") in TRUE
+    return uses_tls and is_true(facts.conf.get("client-cert-auth"))
 
 
 def uses_password(facts: HostFacts, auth: EtcdAuth | None) -> bool:

@@ -15,6 +15,7 @@ from requorum.diagnosis.preflight.space import SEGMENT, Use, check_space
 from requorum.diagnosis.wording import etcdctl, lines
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.etcd.config.values import UNLIMITED_QUOTA, parse_quota
 from requorum.facts.bump import bump_stage
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
@@ -29,14 +30,11 @@ LARGE_BYTES = 100_000_000
 """From this size on, loading, sending or comparing a database takes seconds or more."""
 LOAD_BYTES_PER_SECOND = 5_000_000
 """The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
-DEFAULT_QUOTA = 2 << 30
 _LARGEST_ADVISED_QUOTA = 8 << 30
 _ROOM = 256 << 20
 """With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
 _SMALLEST_SUGGESTION = 64 << 20
-_UNLIMITED = 1 << 63
-"""A negative quota disables the limit."""
-_QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?(-?\d+)")
+_QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?([+-]?\d\w*)")
 
 
 def nospace_note(conf: EtcdConfig) -> str:
@@ -217,7 +215,7 @@ def database_bytes(facts: HostFacts) -> int:
 
 def quota_bytes(facts: HostFacts) -> int | None:
     """Return the member's quota; None if the limit is disabled."""
-    return None if (quota := configured_quota(facts)) == _UNLIMITED else quota
+    return None if (quota := configured_quota(facts)) == UNLIMITED_QUOTA else quota
 
 
 def has_large_database(facts: HostFacts) -> bool:
@@ -272,8 +270,3 @@ def has_room(size: int, quota: int) -> bool:
 def suggest_quota(size: int) -> int:
     """Return the next power of two that leaves room for half as much data again."""
     return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
-
-
-def parse_quota(text: str) -> int:
-    quota = int(text) if re.fullmatch(r"-?\d+", text) else 0
-    return _UNLIMITED if quota < 0 else quota or DEFAULT_QUOTA

@@ -25,6 +25,7 @@ from requorum.diagnosis.wording import as_sentence, command, lines, read_only_ad
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.observed import launcher_of
+from requorum.etcd.config.values import is_true
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.facts.bump import has_bump_copy
 from requorum.facts.host import HostFacts
@@ -442,7 +443,7 @@ def manual_force_flags(facts: HostFacts) -> list[str]:
     Requorum forces only a host that has its recovery marker, and never through settings that it cannot edit.
     """
     if not facts.advisor.edits_settings:
-        is_set = facts.conf.get(FORCE_FLAG).lower() in ("1", "t", "true")
+        is_set = is_true(facts.conf.get(FORCE_FLAG))
         return [f"in {facts.conf.place}"] if is_set else _force_places(facts, facts.processes)
     return _force_places(facts, facts.manually_forced)
 

@@ -6,6 +6,7 @@ import re
 
 from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.config.unit_force import FORCE
+from requorum.etcd.config.values import is_off
 
 _YES = r"""\\?["']?(?i:true|t|1|yes|on)\\?["']?"""
 _SETTING = rf"(?:--?{FORCE}|ETCD_FORCE_NEW_CLUSTER)="
@@ -50,6 +51,6 @@ def unforced_files(conf: EtcdConfig) -> dict[str, str]:
     texts = {path: without_manual_force(text) for path, text in conf.texts.items()}
     result = conf.source.parse(texts)
     before, after = ({name: one.get(name) for name in one.settings if name != FORCE} for one in (conf, result))
-    if result.get(FORCE).lower() in ("1", "t", "true") or before != after:
+    if not is_off(result.get(FORCE)) or before != after:
         raise ConfigError(f"{conf.locate(FORCE)} is written in a way that Requorum cannot remove.")
     return {path: text for path, text in texts.items() if text != conf.texts[path]}

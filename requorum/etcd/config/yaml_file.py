@@ -93,8 +93,9 @@ def _items(node: yaml.Node | None) -> list[tuple[str, yaml.Node]]:
 def _value(path: str, text: str, key: str, node: yaml.Node) -> Value:
     if isinstance(node, yaml.ScalarNode):
         value = text_of(node).strip()
-        if node.tag.endswith(":bool"):
-            value = "true" if value.lower() in ("true", "yes", "on") else "false"
+        # Unlike PyYAML, etcd's parser also takes a plain `y` or `n` for a boolean.
+        if node.tag.endswith(":bool") or (not node.style and value.lower() in ("y", "n")):
+            value = "true" if value.lower() in ("true", "yes", "on", "y") else "false"
     else:
         value = ",".join(item.value for item in node.value if isinstance(item, yaml.ScalarNode))
     place = Char("", (Span(path, node.start_mark.index, node.end_mark.index),))

@@ -13,7 +13,7 @@ from requorum.etcd.config import traced
 from requorum.etcd.config.model import FORCE_FLAG, URL_SETTINGS, Setting, printable
 from requorum.etcd.config.resolve import Start
 from requorum.etcd.config.traced import UNKNOWN, plain
-from requorum.facts.deployment.preamble import TRUE
+from requorum.etcd.config.values import is_true
 
 PROGRAM = "program"
 USER = "user"
@@ -58,7 +58,7 @@ class Observation:
 
     @property
     def is_forced(self) -> bool:
-        return self.get(FORCE_FLAG) in TRUE
+        return is_true(self.get(FORCE_FLAG))
 
 
 def read_settings(start: Start, place: str) -> dict[str, Setting]:

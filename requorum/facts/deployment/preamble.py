@@ -11,13 +11,11 @@ from collections.abc import Sequence
 
 from requorum.etcd.config.model import EtcdConfig, Launch
 from requorum.etcd.config.observed import FENCE_NAME, START_OUTPUT, ObservedSource
+from requorum.etcd.config.values import is_true
 from requorum.facts.containers.docker import project_of
 from requorum.facts.deployment.runtime import IMAGE_UNITS, TOOLS
 
 TLS_FILES = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
-
-TRUE = ("1", "t", "T", "TRUE", "true", "True")
-"""The values that etcd reads as true, following Go's strconv.ParseBool."""
 
 _COMM_LENGTH = 15
 """How much of a program's name the kernel shows in /proc/PID/comm."""
@@ -53,8 +51,8 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             "etcd_published": "|".join(f"{port:04X}" for port in sorted(published)),  # as in /proc/net/tcp
             "etcd_hosts": " ".join(map("=".join, conf.query_hosts)),
             "etcd_inner_data_dir": conf.file_for_etcd("data-dir") if conf.is_unpublished else "",
-            "etcd_forced_in": force.path if conf.launch and force and force.value in TRUE else "",
-            "etcd_auto_tls": "yes" if conf.get("auto-tls") in TRUE and not conf.get("cert-file") else "",
+            "etcd_forced_in": force.path if conf.launch and force and is_true(force.value) else "",
+            "etcd_auto_tls": "yes" if is_true(conf.get("auto-tls")) and not conf.get("cert-file") else "",
             **{variable_of(setting): conf.file(setting) for setting in TLS_FILES},
         }
     if project := project_of(conf):

@@ -9,9 +9,9 @@ import re
 from shlex import quote
 
 from requorum.etcd.config.model import URL_SETTINGS
+from requorum.etcd.config.values import is_true
 from requorum.facts.deployment.observation import DIRECTORY, TLS_FILES, USER, Observation
 from requorum.facts.deployment.observation_commands import may_switch_user
-from requorum.facts.deployment.preamble import TRUE
 from requorum.problems import Problem
 
 _PATHS = ("data-dir", "wal-dir", *TLS_FILES, *(f"peer-{name}" for name in TLS_FILES))
@@ -63,7 +63,7 @@ def _list_differences(member: Observation, start: Observation) -> list[str]:
 def _effective(name: str, source: Observation, member: Observation) -> str:
     """Return the value that etcd would use, so that two spellings of it are equal."""
     if name in _SWITCHES:
-        return "true" if source.get(name) in TRUE else ""
+        return "true" if is_true(source.get(name)) else ""
     if name not in _PATHS:
         return source.get(name)
     if name == "data-dir" and not source.get(name):

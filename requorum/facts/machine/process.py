@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from requorum.etcd.config.model import FORCE_FLAG as FORCE_FLAG
 from requorum.etcd.config.model import EtcdConfig, variable_of
-from requorum.facts.deployment.preamble import TRUE as TRUE
+from requorum.etcd.config.values import is_true
 from requorum.facts.deployment.runtime import FIRST_ARGUMENT, PROXIES, is_workload
 from requorum.parsing.secrets import redact_arguments, redact_assignment
 from requorum.remote.recording import filtered, omitted
@@ -174,7 +174,7 @@ class Process:
     @property
     def forced(self) -> bool:
         """Whether it was started with `--force-new-cluster`, as a flag or a variable."""
-        return self.forced_by_flag or (not self._force_flags() and self.environ.get(_FORCE_VARIABLE, "") in TRUE)
+        return self.forced_by_flag or (not self._force_flags() and is_true(self.environ.get(_FORCE_VARIABLE, "")))
 
     @property
     def forced_by_flag(self) -> bool:
@@ -188,7 +188,7 @@ class Process:
 
     def _force_flags(self) -> list[bool]:
         words = [word.lstrip("-").partition("=") for word in self.argv if word.startswith("-")]
-        return [not equals or value in TRUE for name, equals, value in words if name == FORCE_FLAG]
+        return [not equals or is_true(value) for name, equals, value in words if name == FORCE_FLAG]
 
     def belongs_to(self, unit: str) -> bool:
         """Return whether it runs in this systemd unit. True if its cgroup is unknown."""

@@ -10,6 +10,7 @@ from typing import Any, cast
 from requorum.bundle import shell_script
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
+from requorum.etcd.config.values import FALSE_SPELLINGS
 from requorum.facts import marker
 from requorum.facts.containers import compose_state, mounts
 from requorum.facts.containers import pod as pod_facts
@@ -119,7 +120,7 @@ for file in $environment; do  # in this order; the last one wins
   sed -nE "s!^[[:space:]]*ETCD_({_IDENTITY_VARIABLES})=.*!Overrides=ETCD_\\1 in $file!p" "$file"
 done
 systemctl show-environment |
-  sed -nE "/^ETCD_FORCE_NEW_CLUSTER=(0|f|F|false|FALSE|False)?\\$/d; s/^ETCD_FORCE_NEW_CLUSTER=.*/Forces={MANAGER}/p"
+  sed -nE "/^ETCD_FORCE_NEW_CLUSTER=({"|".join(FALSE_SPELLINGS)})?\\$/d; s/^ETCD_FORCE_NEW_CLUSTER=.*/Forces={MANAGER}/p"
 [[ -e ${{ours%% *}} ]] && echo OurForce=yes
 [[ -e {FENCE.replace(NAME, "$unit")} ]] && echo OurFence=yes
 # A master with the manifest directory (3.10 and later) runs etcd as a static pod, so its manifest must be missing.

@@ -18,9 +18,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from requorum import bundle, invocation
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.values import is_true
 from requorum.facts.deployment.preamble import TLS_FILES, variable_of
 from requorum.facts.deployment.runtime import FIND
-from requorum.facts.machine.process import TRUE
 from requorum.facts.pki.ca import certificates_of, is_valid, public_pem
 from requorum.problems import Problem
 
@@ -61,7 +61,7 @@ class Pair:
 
     def is_automatic(self, conf: EtcdConfig) -> bool:
         """Return whether etcd generates this certificate itself, in its data directory, and nobody verifies it."""
-        return not conf.get(self.cert) and conf.get(self.cert.replace("cert-file", "auto-tls")) in TRUE
+        return not conf.get(self.cert) and is_true(conf.get(self.cert.replace("cert-file", "auto-tls")))
 
     def urls_in(self, conf: EtcdConfig) -> tuple[str, ...]:
         """Return the HTTPS URLs whose hosts the certificate must cover."""
@@ -70,7 +70,7 @@ class Pair:
 
     def required_settings(self, conf: EtcdConfig) -> tuple[str, ...]:
         """Return the settings that must be set. A CA for clients is needed only if they must present a certificate."""
-        open_to_all = self.urls == "client" and conf.get("client-cert-auth") not in TRUE
+        open_to_all = self.urls == "client" and not is_true(conf.get("client-cert-auth"))
         return (self.cert, self.key) if open_to_all else (self.cert, self.key, self.ca)
 
 

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 
 from requorum import bundle
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.values import is_true
 from requorum.etcd.versions import capabilities
 from requorum.facts.deployment.runtime import FIND
-from requorum.facts.machine.process import IS_RUNNING, TRUE, Process
+from requorum.facts.machine.process import IS_RUNNING, Process
 from requorum.facts.machine.service import Unit
 from requorum.facts.shell import CTL
 from requorum.facts.state.api import MemberList
@@ -158,16 +159,16 @@ def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], ver
         if process.has_arguments and not process.config_file:
             return _enabled(" ".join(process.argv), process.environ, by_default=can.v2_by_default)
     if conf.launch is not None:
-        return conf.get("enable-v2") in TRUE if conf.get("enable-v2") else can.v2_by_default
+        return is_true(conf.get("enable-v2")) if conf.get("enable-v2") else can.v2_by_default
     return _enabled(unit.exec_start, conf.environment, by_default=can.v2_by_default)
 
 
 def _enabled(command_line: str, variables: Mapping[str, str], *, by_default: bool) -> bool:
     flags = _FLAG.findall(command_line)
     if flags:
-        return not flags[-1] or flags[-1] in TRUE
+        return not flags[-1] or is_true(flags[-1])
     variable = variables.get("ETCD_ENABLE_V2", "")
-    return variable in TRUE if variable else by_default
+    return is_true(variable) if variable else by_default
 
 
 def parse(output: str) -> V2:

@@ -19,9 +19,9 @@ from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
 from requorum.etcd.config.traced import Span
+from requorum.etcd.config.values import is_true
 from requorum.facts.client_host import Facts
 from requorum.facts.containers.docker import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
-from requorum.facts.deployment.preamble import TRUE
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import FORCE_FLAG, IS_RUNNING
 from requorum.runtimes.engines import UPDATE_POLICY
@@ -248,7 +248,7 @@ def force_changes(facts: HostFacts, service: str) -> list[Change]:
         ]
         access = {"like": path, "reader": "root", "reader_of": "/"}
         copies.append(AssembleFile.of(facts.name, FORCE_CONFIG, _forced_copy(conf, path), conf.texts, **access))
-    elif FORCE_FLAG in launch.flags and conf.get(FORCE_FLAG) not in TRUE:  # a repair removes one that is true
+    elif FORCE_FLAG in launch.flags and not is_true(conf.get(FORCE_FLAG)):  # a repair removes one that is true
         raise ConfigError(f"{conf.locate(FORCE_FLAG)} would override the variable with which Requorum forces etcd.")
     override = {
         "restart": "no",

@@ -145,7 +145,7 @@ class Surveyor:
 
     def _has_restore_list(self, survey: Survey) -> bool:
         for replica in survey.serving:
-            if replica.pod and replica.settings.is_on("disaster-recovery"):
+            if replica.pod and replica.settings.restores_snapshot:
                 words = [
                     "exec",
                     replica.name,

@@ -11,10 +11,11 @@ from functools import lru_cache
 
 from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Value
-from requorum.etcd.config.model import ConfigError, MissingFileError, setting_of
+from requorum.etcd.config.model import ConfigError, MissingFileError, setting_of, variable_of
 from requorum.etcd.config.resolve import drop_computed, etcd_commands, read_flags
 from requorum.etcd.config.shell import SHELLS
 from requorum.etcd.config.start_log import LoggedStart
+from requorum.etcd.config.values import is_off
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 from requorum.statefulset.facts.settings import (
     BIN_DIR,
@@ -30,7 +31,8 @@ from requorum.statefulset.facts.settings import (
 
 _KUBERNETES_REFERENCE = re.compile(r"\$\$|\$\(([\w.-]+)\)")
 _ANY_REFERENCE = re.compile(r"\$[({]?([A-Za-z_]\w*)")
-_FORCE_FLAG = re.compile(rf"^[^#\n]*--{FORCE}(?!=false|-)", re.MULTILINE)
+_COMMENT = re.compile("#.*")
+_FORCE_SETTING = re.compile(rf"""(?:-{FORCE}(?![\w-])|\b{variable_of(FORCE)}(?==))(=["']?([\w$]*))?""")
 _ADDRESS = "\1"
 """Stands for the pod's address while a script is followed. A dollar sign would be expanded there."""
 _OF_OTHER_PROGRAMS = re.compile("ETCD_DISASTER_RECOVERY|ETCDCTL_(?!USER|PASSWORD).+")
@@ -194,9 +196,18 @@ def _read_opaque(
         has_file = any("/etcd/conf" in path for path in mounts) or any("ETCD_CFG_" in name for name in environment)
         is_whole = not has_file and not has_hidden_variables
     flags = list(words)
-    if any(map(_FORCE_FLAG.search, words)):
+    if any(map(_may_set_force, words)):
         flags.append(f"--{FORCE}=true")
     return _read_start(_command(["etcd", *flags], environment, traced.UNKNOWN), files, is_whole=is_whole)
+
+
+def _may_set_force(script: str) -> bool:
+    """Return whether some text names `force-new-cluster` outside a comment, other than to turn it off."""
+    for match in _FORCE_SETTING.finditer(_COMMENT.sub("", script)):
+        assignment, value = match.groups()
+        if not assignment or not is_off(value):
+            return True
+    return False
 
 
 def _read_start(command: Command, files: Files, *, is_whole: bool) -> dict[str, str]:
@@ -233,8 +244,8 @@ def _agree(branches: Sequence[Mapping[str, str]]) -> dict[str, str]:
         options = {branch.get(flag, UNKNOWN) for branch in branches}
         if flag in BOOTSTRAP_FLAGS and len(options) > 1:
             options.discard("")
-        if flag == FORCE and "true" in options:  # One forced start is enough to split the cluster.
-            options = {"true"}
+        if flag == FORCE and any("$" not in option and not is_off(option) for option in options):
+            options = {"true"}  # One forced start is enough to split the cluster.
         values[flag] = options.pop() if len(options) == 1 else UNKNOWN
     return values
 

@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Any
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.preflight.capacity import parse_quota
+from requorum.etcd.config.values import is_off, is_true, parse_quota
 
 Json = dict[str, Any]
 """A Kubernetes object, or a part of one."""
@@ -101,7 +101,17 @@ class Settings:
         return self.get(BIN_DIR)
 
     def is_on(self, flag: str) -> bool:
-        return self.get(flag).lower() in ("true", "yes", "1")
+        return is_true(self.get(flag))
+
+    @property
+    def sets_force(self) -> bool:
+        """`force-new-cluster` is true, or has a value with which etcd does not start."""
+        return not is_off(self.get(FORCE))
+
+    @property
+    def restores_snapshot(self) -> bool:
+        """Bitnami's ETCD_DISASTER_RECOVERY is on. A start script reads it, so it has other spellings than etcd's."""
+        return self.get("disaster-recovery").lower() in ("true", "yes", "1")
 
     @property
     def name(self) -> str:

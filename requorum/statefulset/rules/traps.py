@@ -47,7 +47,7 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
         yield Problem("config-setting-missing", "", summary, remedy)
     yield from _check_pending_changes(survey)
     all_settings = [replica.settings for replica in survey.replicas.values()]
-    is_forced = len(all_settings) > 1 and all_settings[0].is_on("force-new-cluster")
+    is_forced = len(all_settings) > 1 and all_settings[0].sets_force
     if is_forced and all(replica.claims for replica in survey.replicas.values()):  # Other pods are never started.
         summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."
         remedy = (
@@ -115,7 +115,7 @@ def _is_on_claims(workload: Workload, replica: Replica) -> bool:
 
 def check_start_without_quorum(survey: Survey) -> Iterator[Problem]:
     """Yield a problem if Bitnami's start script would replace the data with a periodic snapshot."""
-    if any(replica.settings.is_on("disaster-recovery") for replica in survey.replicas.values()):
+    if any(replica.settings.restores_snapshot for replica in survey.replicas.values()):
         summary = (
             "With ETCD_DISASTER_RECOVERY, a pod that starts without quorum replaces its data with an old snapshot."
         )
@@ -140,7 +140,7 @@ def check_start_without_quorum(survey: Survey) -> Iterator[Problem]:
 def has_pod_that_restores(survey: Survey) -> bool:
     """Return whether a pod still has that setting from an earlier template."""
     pods = [replica.pod for replica in survey.replicas.values() if replica.pod]
-    return any(survey.workload.settings(pod.name, pod).is_on("disaster-recovery") for pod in pods)
+    return any(survey.workload.settings(pod.name, pod).restores_snapshot for pod in pods)
 
 
 def check_scaling(workload: Workload) -> Iterator[Problem]:

@@ -137,10 +137,22 @@ def test_a_config_map_that_moves_the_data_directory_is_refused(shell, monkeypatc
         ["sh", "-c", "if [ -e /data/member ]; then exec etcd --force-new-cluster; fi; exec etcd"],
         ["sh", "-c", "exec /entrypoint --force-new-cluster"],
         ["/entrypoint", "--force-new-cluster"],
+        ["etcd", "--force-new-cluster=t"],
+        ["etcd", "-force-new-cluster=T"],
+        ["sh", "-c", "if [ -e /data/member ]; then exec etcd --force-new-cluster=1; fi; exec etcd"],
+        ["sh", "-c", "if [ -e /data/member ]; then exec etcd --force-new-cluster=True; fi; exec etcd"],
+        ["sh", "-c", "exec /entrypoint -force-new-cluster=t"],
+        ["sh", "-c", "export ETCD_FORCE_NEW_CLUSTER=1; exec /entrypoint"],
     ],
 )
 def test_any_forced_start_counts_whatever_the_log_says(command):
-    assert logged(workload(command=command, args=[])).settings("etcd-0").is_on("force-new-cluster")
+    assert logged(workload(command=command, args=[])).settings("etcd-0").sets_force
+
+
+@pytest.mark.parametrize("flag", ["--force-new-cluster=0", "--force-new-cluster=F", "# --force-new-cluster"])
+@pytest.mark.parametrize("program", ["etcd", "/entrypoint"])
+def test_a_force_that_is_turned_off_does_not_count(program, flag):
+    assert not workload(command=["sh", "-c", f"exec {program} {flag}"], args=[]).settings("etcd-0").sets_force
 
 
 def test_a_flag_that_was_removed_from_the_template_is_forgotten():
