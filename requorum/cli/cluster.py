@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from requorum import invocation
 from requorum.cli.parser import path_argument
-from requorum.parsing.location import Location, is_url, parse_location
+from requorum.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
 from requorum.request import Request
 
 if TYPE_CHECKING:
@@ -42,6 +42,8 @@ def load_cluster(
     try:
         credentials.collect(ask_pass=args.ask_pass, ask_become_pass=args.ask_become_pass)
         inventory = load(args.inventory[0])
+        for warning in inventory.warnings:
+            warn("warning", warning)
         if inventory.kind not in kinds:
             args.parser.error(f"A {noun} with -i needs an inventory of hosts, so omit -i and name a backup instead.")
         if problems := find_misplaced(inventory):
@@ -70,6 +72,14 @@ def location_argument(text: str) -> Location:
         return parse_location(text) if is_url(text) else path_argument(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def destination_argument(text: str) -> Location:
+    """Parse the place at which backups are stored, for argparse."""
+    location = location_argument(text)
+    if fault := describe_mistaken_remote(text):
+        raise argparse.ArgumentTypeError(fault)
+    return location
 
 
 def count_of(things: str) -> Callable[[str], int]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.inventory.hints import likely_meant
+from requorum.inventory.hints import is_password, likely_meant
 from requorum.inventory.model import Launching
 from requorum.inventory.value import Value
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 from requorum.parsing.setting_names import is_setting
 
 _OF_THE_PROCESS = ("program", "user", "working-directory")
+_KEY_PAIRS = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
 
 
 def read_launching(fields: Mapping[str, Value]) -> Launching:
@@ -52,8 +53,15 @@ def flag_of(written: str) -> str:
     return written.lstrip("-").lower().replace("_", "-").removeprefix("etcd-")
 
 
-def read_settings(section: Value | None, other_names: Collection[str], *, allows_empty: bool = False) -> dict[str, str]:
-    """Read a mapping of etcd's flags, and of `other_names`, to their values. An empty value means "not set"."""
+def read_settings(
+    section: Value | None, other_names: Collection[str], *, allows_empty: bool = False, is_strict: bool = True
+) -> dict[str, str]:
+    """Read a mapping of etcd's flags, and of `other_names`, to their values.
+
+    Args:
+        allows_empty: An empty value means "not set".
+        is_strict: An unknown or repeated name is an error. Otherwise it is ignored with a warning.
+    """
     if section is None or section.is_empty:
         return {}
     if not section.is_mapping:
@@ -61,16 +69,26 @@ def read_settings(section: Value | None, other_names: Collection[str], *, allows
             "a mapping of etcd's flags to their values", "write `data-dir: /var/lib/etcd` below it, indented"
         )
         return {}
+    entries = section.entries()
     settings = {}
-    for written, value in section.entries().items():
+    # Of two spellings of one setting, that of the flag counts.
+    for written in sorted(entries, key=lambda name: name.lstrip("-") != flag_of(name)):
+        value = entries[written]
         flag = flag_of(written)
         if flag in settings:
-            value.reject_key(written, "each setting once", "remove one of them", f"a second `{flag}`")
+            if is_strict:
+                value.reject_key(written, "each setting once", "remove one of them", f"a second `{flag}`")
+            else:
+                value.warn(f"This line is ignored, because `{flag}` is already set. Remove one of the two.")
         elif is_setting(flag) or flag in other_names:
             is_unset = allows_empty and value.is_scalar and not value.word
             settings[flag] = "" if is_unset else value.text() or ""
         else:
-            meant = likely_meant(flag, sorted(HARMLESS_SETTINGS))
-            fix = f"write `{meant}`" if meant else "remove it, because Requorum does not use it"
-            value.reject_key(written, "one of etcd's flags", fix, f"`{written}`")
+            meant = likely_meant(flag, sorted({*HARMLESS_SETTINGS, *_KEY_PAIRS, *other_names}))
+            if is_strict or is_password(written):
+                fix = f"write `{meant}`" if meant else "remove it, because Requorum does not use it"
+                value.reject_key(written, "one of etcd's flags", fix, f"`{written}`")
+            else:
+                advice = f"Did you mean `{meant}`?" if meant else "Correct its name, or remove it."
+                value.warn(f"This setting is ignored, because Requorum does not know it. {advice}")
     return settings

@@ -150,6 +150,8 @@ class Backup:
     """The files with the private keys that decrypt backups. They come from `--identity`, never from the inventory."""
     encrypt_to: tuple[str, ...] = ()
     """The public keys that `requorum backup` encrypts to."""
+    to_fault: str = ""
+    """Why no new backup may be stored at `to`; empty if one may. Earlier backups are still looked for there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +173,8 @@ class Inventory:
     """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
     source: bytes = field(default=b"", repr=False, compare=False)
     """The file's bytes as they were loaded."""
+    warnings: tuple[str, ...] = field(default=(), compare=False)
+    """The mistakes that do not keep it from being used, each with its line. Every command shows them."""
     decisions: Decisions = UNDECIDED
     """The flags that are merged into `etcd`."""
     before_decisions: Etcd | None = field(default=None, repr=False, compare=False)

@@ -64,8 +64,12 @@ class InventoryProblem:
     fix: str
 
     def __str__(self) -> str:
-        where = f"{printable(str(self.path))}:{self.line}: {printable(_without_secrets(self.field))[:_MAX_LENGTH]}"
+        where = _locate(self.path, self.line, self.field)
         return f"{where}: expected {self.expected}, found {self.found}; fix: {self.fix}"
+
+
+def _locate(path: Path, line: int, field: str) -> str:
+    return f"{printable(str(path))}:{line}: {printable(_without_secrets(field))[:_MAX_LENGTH]}"
 
 
 def password_problem(path: Path, line: int, field: str) -> InventoryProblem:
@@ -93,10 +97,15 @@ class Problems:
         self.path = path
         self._all: list[InventoryProblem] = []
         self._passwords: dict[int, InventoryProblem] = {}
+        self.warnings: list[str] = []
+        """Mistakes with which the file still loads, because a release has accepted them."""
 
     def add(self, line: int, field: str, expected: str, found: str, fix: str) -> None:
         """Record one problem. `line` counts from 1."""
         self._all.append(InventoryProblem(self.path, line, field, expected, found, fix))
+
+    def warn(self, line: int, field: str, text: str) -> None:
+        self.warnings.append(f"{_locate(self.path, line, field)}: {text}")
 
     def add_password(self, line: int, field: str) -> None:
         """Record a password. No other problem of its line is reported, as that might show a part of the password."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
 from dataclasses import dataclass
@@ -37,7 +38,7 @@ from requorum.inventory.model import (
 from requorum.inventory.paths import read_file_path, read_path, read_steps
 from requorum.inventory.problem import Problems, quoted
 from requorum.inventory.value import Value
-from requorum.parsing.location import Location, is_url, parse_location
+from requorum.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
 
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
 _CERTIFICATE_POLICIES: tuple[CertificatePolicy, ...] = get_args(CertificatePolicy)
@@ -87,7 +88,8 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
         raise error
     if cluster is None or etcd is None:
         raise RuntimeError(f"{path}: a field was dropped without a reported problem; this is a bug in Requorum")
-    return Inventory(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps)
+    warnings = tuple(problems.warnings)
+    return Inventory(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps, warnings=warnings)
 
 
 def required_field(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
@@ -397,6 +399,14 @@ def _destination(value: Value, base_dir: Path) -> Location | None:
         return None
 
 
+def _check_destination(value: Value) -> str:
+    """Return why `backup.to` cannot take a backup, and warn of it. That must not prevent a recovery."""
+    fault = describe_mistaken_remote(os.path.expandvars(value.text() or ""))
+    if fault:
+        value.warn(f"No backup can be stored there. {fault}")
+    return fault
+
+
 def _recipients(value: Value) -> tuple[str, ...]:
     """Check only the form of the keys, so that a recovery needs no library for them. A wrong one may be a secret."""
     expected, fix = "a public key that begins with age1 or ssh-", "write what `age-keygen -y KEY_FILE` prints"
@@ -417,12 +427,13 @@ def read_backup_section(value: Value | None, base_dir: Path, known: tuple[str, .
         return Backup()
     fetch = _fetch(fields["fetch"]) if "fetch" in fields else Backup().fetch
     to = _destination(fields["to"], base_dir) if "to" in fields else None
+    to_fault = _check_destination(fields["to"]) if to else ""
     max_age = _max_age(fields["max_age"]) if "max_age" in fields else None
     encrypt_to = _recipients(fields["encrypt_to"]) if "encrypt_to" in fields else ()
     expected = "an absolute path on the hosts"
     text = fields["directory"].text(expected) if "directory" in fields else None
     if text is None:
-        return Backup(fetch=fetch, to=to, max_age=max_age, encrypt_to=encrypt_to)
+        return Backup(fetch=fetch, to=to, max_age=max_age, encrypt_to=encrypt_to, to_fault=to_fault)
     directory = PurePosixPath("/" + text.lstrip("/")) if text.startswith("/") else PurePosixPath(text)
     if not directory.is_absolute() or ".." in directory.parts or len(directory.parts) < 2:
         fix = "write a path such as /backup" + "; `~` and variables are not expanded on the hosts" * (text[0] in "~$")
@@ -444,7 +455,7 @@ def read_backup_section(value: Value | None, base_dir: Path, known: tuple[str, .
         fields["directory"].reject(
             f"a path of at most {_MAX_PATH_BYTES} bytes", "choose a shorter path, such as /backup"
         )
-    return Backup(directory, fetch, to, max_age, encrypt_to=encrypt_to)
+    return Backup(directory, fetch, to, max_age, encrypt_to=encrypt_to, to_fault=to_fault)
 
 
 def service_name(name: str) -> str:

@@ -117,7 +117,7 @@ def read_statefulset_inventory(path: Path, sha256: str, root: yaml.Node) -> Stat
     )
     if error := problems.error():
         raise error
-    return inventory
+    return replace(inventory, warnings=tuple(problems.warnings))
 
 
 def _read_target(section: Value) -> Target:
@@ -132,7 +132,7 @@ def _read_target(section: Value) -> Target:
         required.insert(0, "context")
     for name in required:
         required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
-    settings = read_settings(fields.pop("settings", None), _OF_OTHER_PROGRAMS)
+    settings = read_settings(fields.pop("settings", None), _OF_OTHER_PROGRAMS, is_strict=False)
     observed = _read_observed(fields.pop("observed", None))
     texts = {name: value.text() or "" for name, value in fields.items()}
     for name in ("namespace", "name"):

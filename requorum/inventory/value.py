@@ -85,6 +85,10 @@ class Value:
         else:
             self._add_problem(self.line, expected, found, invisible_advice(name) or fix)
 
+    def warn(self, text: str) -> None:
+        """Record a mistake in this value that does not keep the inventory from loading."""
+        self.problems.warn(self.line, self.field, text)
+
     def fatal(self, expected: str, fix: str, found: str) -> InventoryError:
         """Return the error for a problem after which the file is not read any further."""
         return InventoryError((InventoryProblem(self.problems.path, self.line, self.field, expected, found, fix),))

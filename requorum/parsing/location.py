@@ -45,6 +45,20 @@ def is_url(text: str) -> bool:
     return bool(re.match(r"[A-Za-z][A-Za-z0-9+]*://", text))
 
 
+def describe_mistaken_remote(text: str) -> str:
+    """Return why a destination for backups would be a local directory although it names another machine; else empty."""
+    if is_url(text):
+        return ""
+    if re.match(r"s3(:|//)", text, re.IGNORECASE):
+        return "It is not a valid URL, so it would be a directory on this machine. Write s3://BUCKET/PREFIX."
+    if re.match(r"[^/]+:|\\\\", text):
+        return (
+            "It looks like a place on another machine, but it would be a directory on this one. Mount that place and "
+            "name the mount point, or use s3://BUCKET/PREFIX. If you do mean a local directory, begin it with `./`."
+        )
+    return ""
+
+
 def parse_location(text: str) -> Location:
     """Parse a path or a URL. Raises ValueError, which does not quote the URL, because that may contain a password."""
     if not is_url(text):

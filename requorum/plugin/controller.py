@@ -102,6 +102,8 @@ class Controller(StepRunner):
         """Survey, diagnose and get the confirmation, before any worker starts."""
         signals.install_handlers()
         quieten_pytest(self._config, is_brief=self._is_brief)
+        for warning in self.run.inventory.warnings:
+            self._write(labelled("warning", warning), "warning")
         try:
             self._prepare()
         except RemoteError as error:

@@ -106,9 +106,18 @@ def test_a_setting_may_be_spelled_like_a_variable(name):
     assert read(f"{MINIMAL}  settings: {{{name}: /data}}\n").target.settings == {"data-dir": "/data"}
 
 
-def test_a_misspelled_setting_is_refused():
-    with pytest.raises(InventoryError, match="`data-dir`"):
-        read(f"{MINIMAL}  settings: {{data-dri: /data}}\n")
+def test_a_misspelled_setting_is_ignored_with_a_warning():
+    """0.5.0 has accepted any name."""
+    inventory = read(f"{MINIMAL}  settings: {{data-dri: /data, name: a}}\n")
+    assert inventory.target.settings == {"name": "a"}
+    [warning] = inventory.warnings
+    assert "statefulset.settings.data-dri" in warning
+    assert warning.endswith("Did you mean `data-dir`?")
+
+
+def test_of_two_spellings_the_flag_counts():
+    inventory = read(f"{MINIMAL}  settings: {{data_dir: /old, data-dir: /data}}\n")
+    assert (inventory.target.settings, len(inventory.warnings)) == ({"data-dir": "/data"}, 1)
 
 
 def test_what_init_has_observed_is_read():
