@@ -26,7 +26,8 @@ no etcd and no root, and changes nothing. Standard error says what is damaged,
 uncertain or left out. Put `--` before a key that begins with a dash."""
 EXAMPLES = """\
 exit codes:
-  0 read   1 damaged, or not in the files   2 interrupted   4 wrong input
+  0 read   1 damaged, or no such revision   2 interrupted   4 wrong input
+  A missing key gives 0, as with etcdctl, but 1 with `-w raw` or `-w yaml`.
 
 examples:
   requorum get snapshot.db /registry/secrets/ --prefix --keys-only

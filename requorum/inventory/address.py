@@ -10,6 +10,7 @@ from requorum.inventory.hints import missing_space
 from requorum.inventory.problem import invisible_advice
 
 _LABEL = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)")
+_ETCD_PORTS = (":2379", ":2380", ":4001", ":7001")
 _NUMERIC = re.compile(r"[0-9]+|0[xX][0-9a-fA-F]*")
 
 
@@ -57,10 +58,12 @@ def address_fault(text: str) -> AddressFault | None:
         return AddressFault(expected, "remove the prefix length")
     if "://" in text or "/" in text:
         return AddressFault(expected, "write the host only, without scheme or path")
+    if text.endswith(_ETCD_PORTS):
+        return AddressFault(expected, "write the host alone; Requorum reads etcd's ports from its settings")
     if text.startswith("["):
         return AddressFault(expected, "write the address without brackets; a port belongs in ssh: {port: …}")
     if re.fullmatch(r"(?:[^:\[]|\[[^\]]*\])+:[0-9]+", text):
-        return AddressFault(expected, "put the port in ssh: {port: …}")
+        return AddressFault(expected, "put the port in ssh: {port: …} if it is SSH's; leave out a port of etcd")
     if "[" in text:
         return AddressFault(expected, "write one address; only the name of a host can be a range")
     if text.count(":") == 1:

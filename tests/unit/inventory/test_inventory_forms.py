@@ -159,6 +159,7 @@ def test_variables_in_paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
         (HOSTS + "    a[0-2]:", 4, "as [0:2]"),
         (HOSTS + "    a[2:0]:", 4, "ascending order"),
         (HOSTS + "    a[0:1]:2222:", 4, "put the port in ssh"),
+        (HOSTS + "    192.0.2.1:2379:", 4, "write the host alone"),
         (HOSTS + "    [a[0:2], b]", 4, "in quotes"),
         (HOSTS + "    a: 192.0.2.1/24", 4, "remove the prefix length"),
         (HOSTS + "    a: 2001:db8:::1", 4, "an IPv6 address has"),
@@ -286,3 +287,16 @@ def test_unit_and_bin_dir_of_a_host_override_the_general_ones() -> None:
 )  # fmt: skip
 def test_unusable_unit_or_bin_dir_is_refused(line: str) -> None:
     assert [one.field for one in problems(f"{BASE}  {line}\n")] == [f"etcd.{line.partition(':')[0]}"]
+
+
+@pytest.mark.parametrize("to", ["backup@nas:/srv/etcd", "nas:etcd", "s3:/bucket/x", "s3//bucket", r"\\nas\etcd"])
+def test_a_remote_place_for_backups_is_no_directory(to: str) -> None:
+    inventory = read(f"{BASE}\nbackup: {{to: '{to}'}}")
+    assert "s3://BUCKET/PREFIX" in inventory.backup.to_fault
+    assert inventory.backup.to_fault in inventory.warnings[0]
+
+
+@pytest.mark.parametrize("to", ["./nas:etcd", "/mnt/nas:1", "s3://bucket/x", "s3/copies"])
+def test_a_directory_may_have_a_colon(to: str) -> None:
+    inventory = read(f"{BASE}\nbackup: {{to: '{to}'}}")
+    assert (inventory.backup.to_fault, inventory.warnings) == ("", ())
