@@ -35,7 +35,7 @@ class Draft:
     """Where the hosts come from, as it continues the words "Written by requorum init"."""
     etcd: tuple[DraftHost, ...]
     masters: tuple[str, ...] = ()
-    """The names of the OpenShift masters, each of which is in `etcd` or in `clients`."""
+    """The names of the control plane's hosts, each of which is in `etcd` or in `clients`."""
     clients: tuple[DraftHost, ...] = ()
     """The client-only hosts. Those that are not masters are nodes."""
     ansible_inventory: Path | None = None

@@ -19,8 +19,8 @@ from requorum.platforms.ansible.inventory import GROUP
 
 _BASTION = "bastion"
 """kubespray looks for a host of this name. Its examples put that host in a group of the same name."""
-
-
+_CONTROL_PLANE_GROUPS = ("kube_control_plane", "kube-master", "kube_master")
+"""kubespray's group, and its former names."""
 _MAX_LISTED = 8
 
 
@@ -47,6 +47,8 @@ def draft_from_ansible(
         masters = source.hosts_of("masters")
         if any(is_true(resolver.variables(name).get("openshift_use_flannel")) for name in (names[0], *masters[:1])):
             nodes = source.hosts_of("nodes")
+    else:
+        masters = _find_control_plane(source)
     wanted = list(dict.fromkeys([*names, *masters, *nodes]))
     if len(wanted) > MAX_HOSTS:
         raise InitError(f"{path} has {len(wanted):,} hosts to list, more than the limit of {MAX_HOSTS:,}.")
@@ -79,6 +81,14 @@ def draft_from_ansible(
         notes=tuple(notes),
     )
     return draft, translator.password_options
+
+
+def _find_control_plane(source: Source) -> list[str]:
+    """Return kubespray's control plane nodes. An API server that is not restarted keeps serving lost objects."""
+    names = []
+    for group in _CONTROL_PLANE_GROUPS:
+        names += source.hosts_of(group)
+    return list(dict.fromkeys(names))
 
 
 def _no_hosts_error(source: Source, group: str) -> InitError:

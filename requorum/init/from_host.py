@@ -131,7 +131,9 @@ def find_members(facts: HostFacts) -> Membership:
         own = replace(same[0], client_hosts=own.client_hosts, is_source=True) if same else own
         peers = [own if peer in same[:1] else peer for peer in peers] if same else [*peers, own]
     peers = [replace(p, name=p.name or next((one.name for one in initial if _is_same(one, p)), "")) for p in peers]
-    if former := [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in peers)]:
+    # The member list may have an outdated name or peer URL for this host, so its settings count too.
+    known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
+    if former := [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in known)]:
         names = ", ".join(f"{one.name} ({', '.join(one.peer_hosts)})" for one in former)
         notes.append(f"{setting} also lists hosts that have no member: {names}. Add those that should join again.")
     if facts.advisor.implies_control_plane:

@@ -64,7 +64,7 @@ def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
     lines += [f"  unit: {_flow(draft.unit)}" if draft.unit else _UNIT]
     lines += [f"  {key}: {_flow(value)}" for key, value in _launching_fields(draft.launching).items()]
     if draft.masters:
-        lines += ["", "# OpenShift masters. A recovery edits their lists of etcd endpoints and restarts them."]
+        lines += ["", "# The hosts of Kubernetes's or OpenShift's API servers. A recovery restarts those servers."]
         lines += [
             "masters:",
             "  hosts:",

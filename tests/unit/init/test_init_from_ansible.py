@@ -277,3 +277,11 @@ def test_the_bastion_becomes_the_jump_host(init: Init, bastion: str, routes: lis
     done = convert(init, {"hosts": f"[etcd]\na\nb\n{bastion}\n"}, "--user", "ops")
     assert [host.ssh.jump_host for host in done.inventory.etcd.hosts] == routes
     assert note in done.output
+
+
+@pytest.mark.parametrize("group", ["kube_control_plane", "kube-master"])
+def test_kubesprays_control_plane_is_listed_as_masters(init: Init, group: str) -> None:
+    text = f"[etcd]\ne1\ne2\n[{group}]\ne1\ncp ansible_host=192.0.2.9\n[kube_node]\nworker\n"
+    inventory = convert(init, {"hosts.ini": text}).inventory
+    assert inventory.master_names == ("e1", "cp")
+    assert [(host.name, host.address) for host in inventory.client_hosts] == [("cp", "192.0.2.9")]

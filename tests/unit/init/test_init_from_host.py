@@ -71,6 +71,13 @@ def test_running_member_and_data_outrank_initial_cluster() -> None:
         assert {host.ssh for host in draft.etcd} == {Ssh("ops", 2222, sudo=True)}
 
 
+def test_an_outdated_entry_in_the_member_list_is_still_this_hosts_member() -> None:
+    listed = b.members(0, 1, 2)
+    outdated = replace(listed[0], name="default", peer_urls=("http://localhost:2380",))
+    facts = b.healthy(0, (outdated, *listed[1:]))
+    assert find_members(facts).notes == ()
+
+
 def test_emptied_host_falls_back_on_initial_cluster() -> None:
     draft = drafted(b.emptied(1), PEERS[1])
     assert addresses(draft) == PEERS
