@@ -71,8 +71,10 @@ class PutBackCopy(_PutBack):
         return f"""{IS_RUNNING}
 source={quote(self.source)}
 is_stopped() {{ ! etcd_lives || {{ echo "etcd is running, so its data was not replaced" >&2; return 1; }}; }}
-fill() ( shopt -s nullglob; copy snap "$source"/snap/{{db,*.snap,*.snap.db}} && copy wal "$source"/wal/*.wal && is_stopped )
-stage "$source/snap/db" && exchange"""
+fill() ( shopt -s nullglob; copy snap "$source"/snap/{{d[b],*.snap,*.snap.db}} && copy wal "$source"/wal/*.wal && is_stopped )
+owned=$source/snap/db
+[ -e "$owned" ] || owned=$source/wal  # A damaged copy may have lost its database.
+stage "$owned" && exchange"""
 
 
 @dataclass(frozen=True)

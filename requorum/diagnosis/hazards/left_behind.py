@@ -10,7 +10,7 @@ from shlex import quote
 
 from requorum import invocation
 from requorum.diagnosis.assessment.origins import revision_of
-from requorum.diagnosis.hazards.misplaced_data import OTHER_VOLUME, is_intact_own_copy
+from requorum.diagnosis.hazards.misplaced_data import OTHER_VOLUME, describe_extra_writes, is_empty_host, is_own_copy
 from requorum.diagnosis.wording import command, lines, names_of
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.nearby_data import NearbyData
@@ -20,24 +20,29 @@ from requorum.problems import Problem
 
 def find_data_left_behind(hosts: Sequence[HostFacts]) -> list[Problem]:
     """Return the members of an empty cluster whose hosts still have their earlier data."""
-    affected = [facts for facts in hosts if facts.left_behind]
+    affected = [facts for facts in hosts if facts.left_behind and not is_empty_host(facts)]
     if not affected:
         return []
-    remedy = lines(_advise_return(hosts, affected), "If the cluster is meant to be empty, write any key to it instead.")
+    remedy = _advise_return(hosts, affected)
+    if all(revision_of(facts) <= 1 for facts in affected):
+        remedy = lines(remedy, "If the cluster is meant to be empty, write any key to it instead.")
     return [Problem("data-left-behind", facts.name, _describe(facts), remedy) for facts in affected]
 
 
 def describe_data_left_behind(hosts: Iterable[HostFacts]) -> list[str]:
     """Return warnings for a cluster that has been written to. A deliberate restore leaves such data too."""
-    advice = f"If keys are missing, see `{invocation.subcommand('explain data-left-behind')}`."
+    advice = (
+        "If keys are missing, stop etcd everywhere, copy that data into place, and run a recovery. "
+        f"The cluster's later writes are then lost. See `{invocation.subcommand('explain data-left-behind')}`."
+    )
     return [f"{facts.name}: {_describe(facts)} {advice}" for facts in hosts if facts.left_behind]
 
 
 def _describe(facts: HostFacts) -> str:
     revision = revision_of(facts)
     store = f"revision {revision}" if revision > 1 else "an empty store"
-    copies = " and ".join(f"{copy.folder} (revision {copy.data.revision})" for copy in facts.left_behind)
-    summary = f"etcd serves {store} from {facts.conf.data_dir}, but there is more data in {copies}."
+    copies = " ".join(map(describe_extra_writes, facts.left_behind))
+    summary = f"etcd has {store} in {facts.conf.data_dir}, but there is more data on the host. {copies}"
     if _has_other_volume(facts):
         summary += f" {OTHER_VOLUME}"
     return summary
@@ -63,12 +68,15 @@ def _advise_return(hosts: Sequence[HostFacts], affected: Sequence[HostFacts]) ->
     copy = "When all members have stopped, copy the data into place. This deletes nothing."
     if any(map(_needs_choice, affected)):
         copy += " If a host has several commands, run only the one for the data that you want, without its `#`."
+    start = "Then let Requorum start the members:"
+    if any(_newest_copy(facts).data.is_damaged for facts in affected):
+        start = "Then run a recovery, which salvages what damaged files contain:"
     return lines(
         "To return to that data, first stop etcd everywhere. Run the hosts' commands as root.",
         *_list_commands(hosts, lambda facts: facts.advisor.keep_stopped_command(facts)),
         copy,
         *_list_commands(affected, _copy_commands),
-        "Then let Requorum start the members:",
+        start,
         command(invocation.command("recovery")),
     )
 
@@ -81,18 +89,18 @@ def _list_commands(hosts: Iterable[HostFacts], command_for: Callable[[HostFacts]
 
 
 def _newest_copy(facts: HostFacts) -> NearbyData:
-    return max(facts.left_behind, key=lambda copy: (copy.data.revision or 0, copy.data.last or (0, 0)))
+    return max(facts.left_behind, key=lambda copy: (copy.extra.count if copy.extra else 0, copy.data.last or (0, 0)))
 
 
 def _can_copy_back(facts: HostFacts) -> bool:
-    return not facts.conf.own_wal_dir and is_intact_own_copy(facts, _newest_copy(facts).data)
+    return not facts.conf.own_wal_dir and is_own_copy(facts, _newest_copy(facts).data)
 
 
 def _copy_commands(facts: HostFacts) -> str:
     if not _needs_choice(facts):
         return _copy_command(facts, _newest_copy(facts))
-    intact = [copy for copy in facts.left_behind if is_intact_own_copy(facts, copy.data)]
-    return "\n  ".join(f"# {_copy_command(facts, copy)}" for copy in intact)
+    own = [copy for copy in facts.left_behind if is_own_copy(facts, copy.data)]
+    return "\n  ".join(f"# {_copy_command(facts, copy)}" for copy in own)
 
 
 def _copy_command(facts: HostFacts, copy: NearbyData) -> str:

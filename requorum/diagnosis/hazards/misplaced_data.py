@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from requorum import invocation
+from requorum.audit.text import plural
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import check_can_be_ended
 from requorum.diagnosis.verdict.unreachable import (
@@ -18,7 +19,7 @@ from requorum.diagnosis.verdict.unreachable import (
 from requorum.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.nearby_data import SECONDS
+from requorum.facts.machine.nearby_data import SECONDS, NearbyData
 from requorum.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
 from requorum.problems import REBUILD, Evidence, Problem
@@ -34,11 +35,39 @@ def is_empty_host(facts: HostFacts) -> bool:
     return not facts.api.is_healthy and (not facts.has_data or (facts.data is not None and facts.data.unwritten))
 
 
-def is_intact_own_copy(facts: HostFacts, data: DataDir) -> bool:
-    """Return whether a host's member could start on this data."""
-    if data.error or data.crash or data.busy:
+def lists_host(facts: HostFacts, data: DataDir) -> bool:
+    """Return whether data may be that of this host's cluster. A WAL without its database may not show the members."""
+    if data.db is None and not data.has_bootstrap_entries:
+        return data.has_wal
+    return any(set(member.peer_urls) & set(facts.conf.peer_urls) for member in data.members)
+
+
+def is_own_copy(facts: HostFacts, data: DataDir) -> bool:
+    """Return whether data may be put in this host's data directory. It may be damaged, but is not another member's."""
+    if data.unread or data.busy or not lists_host(facts, data):
         return False
-    return any(m.id == data.node_id and set(m.peer_urls) & set(facts.conf.peer_urls) for m in data.members)
+    owners = [member for member in data.members if member.id == data.node_id]
+    if not owners:
+        return data.is_damaged
+    return bool(set(owners[0].peer_urls) & set(facts.conf.peer_urls))
+
+
+def describe_extra_writes(copy: NearbyData, *, with_keys: bool = False) -> str:
+    """Return a sentence about the writes that only a nearby copy has; empty if it has none."""
+    extra = copy.extra
+    if extra is None:
+        return ""
+    if not extra.count:
+        return f"The data in {copy.folder} could not be read, and may have writes that no member has."
+    if copy.data.db is None:
+        subject = f"The database in {copy.folder} is unreadable, but its WAL"
+    else:
+        subject = f"{copy.folder} (revision {copy.data.revision})"
+    text = f"{subject} has up to {plural(extra.count, 'write')} that no member has"
+    if with_keys and extra.keys:
+        more = f" and {extra.more_keys} more" if extra.more_keys else ""
+        text += f" (keys: {', '.join(extra.keys)}{more})"
+    return f"{text}."
 
 
 def describe_other_data(facts: HostFacts) -> str:
@@ -48,7 +77,7 @@ def describe_other_data(facts: HostFacts) -> str:
         found.append(f"There is etcd data in {', '.join(facts.machine.nearby_data)}.")
     elif facts.machine.nearby_search_timed_out:
         found.append(_SEARCH_TIMED_OUT)
-    return " ".join(found)
+    return " ".join([*found, *map(describe_extra_writes, facts.left_behind)])
 
 
 def chosen_copy(inventory: Inventory, survey: Survey) -> str:
@@ -57,9 +86,10 @@ def chosen_copy(inventory: Inventory, survey: Survey) -> str:
     Only the operator knows that it is not an old copy. A `survivor` in the inventory may be left over, and does not count.
     """
     reached = reached_hosts(survey)
-    if any(facts.api.is_healthy for facts in reached):
-        return ""
-    return next((path for name, path, _ in _own_copies(reached) if name == inventory.decisions.survivor), "")
+    named = [facts for facts in reached if facts.name == inventory.decisions.survivor]
+    if any(facts.api.is_healthy for facts in reached):  # A quorum needs no copy whose writes it has.
+        named = [replace(facts, nearby_data=facts.left_behind) for facts in named]
+    return next((path for _, path, _ in _own_copies(named)), "")
 
 
 def has_unverified_copy(facts: HostFacts) -> bool:
@@ -74,10 +104,8 @@ def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:
     if not path or not isinstance(facts, HostFacts):
         return None
     data = next(copy.data for copy in facts.nearby_data if copy.folder == path)
-    return {
-        **survey,
-        facts.name: replace(facts, data=data, nearby_data=(), machine=replace(facts.machine, data_has_wal=True)),
-    }
+    machine = replace(facts.machine, data_has_wal=True)
+    return {**survey, facts.name: replace(facts, data=data, nearby_data=(), left_behind=(), machine=machine)}
 
 
 def undecided_hosts(inventory: Inventory, survey: Survey) -> list[Problem]:
@@ -119,20 +147,67 @@ def find_misplaced_data(
             if keep:  # All hosts share this remedy, so that it is printed once.
                 remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
             abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
-            decision = keep or Decisions(lost=() if _may_have_whole_data(facts, revision) else (facts.name,))
+            is_needed = facts.left_behind or _may_have_whole_data(facts, revision)
+            decision = keep or Decisions(lost=() if is_needed else (facts.name,))
             problem = Problem("misplaced-data", facts.name, summary, decisions=decision, evidence=Evidence.MISSING_DATA)
             problems.append(problem.offering(REBUILD | Decisions(lost=(facts.name,)), remedy, abandon))
     return problems
 
 
+def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, serving: HostFacts) -> list[Problem]:
+    """Return the empty hosts that have a copy of this cluster's data with writes that its quorum lacks.
+
+    If the quorum has continued with other entries, either history may be the right one, so no flag is recommended.
+    """
+    if _is_loss_accepted(inventory):
+        return []
+    is_written = serving.api.status is None or serving.api.status.revision > 1
+    problems = []
+    ahead = []
+    for facts in hosts:
+        is_related = any(copy.data.cluster_id in (None, serving.cluster_id) for copy in facts.left_behind)
+        is_undecided = facts.left_behind and is_empty_host(facts) and not inventory.host(facts.name).lost
+        if is_undecided and (is_related or not is_written):
+            ahead.append(replace(facts, nearby_data=facts.left_behind))
+    keep = Decisions()
+    if copies := _own_copies(ahead):
+        name, path, _ = copies[0]
+        newest = next(
+            copy for facts in ahead for copy in facts.left_behind if (facts.name, copy.folder) == (name, path)
+        )
+        if not (is_written and newest.extra and newest.extra.has_diverged):
+            keep = Decisions(survivor=name)
+    abandon = Decisions(survivor=serving.name, accept_loss=True)
+    for facts in ahead:
+        summary, remedy = _explain(facts, 0, 0)
+        if keep:
+            remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
+        elif is_written:
+            summary += " The running cluster may have other writes, and only one of the two can be kept."
+        problem = Problem("misplaced-data", facts.name, summary, decisions=keep, evidence=Evidence.MISSING_DATA)
+        problems.append(problem.offering(abandon, remedy, f"To give up those writes instead, {rerun_with(abandon)}."))
+    return problems
+
+
 def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revision: int) -> str:
     """Return which possibly newer data is ignored by the operator's decision; empty if there is none."""
-    return "\n".join(
-        f"{facts.name} is {'declared lost' if inventory.host(facts.name).lost else 'not the survivor'}, "
-        f"so its data was not inspected. Writes that only it has are lost. {describe_other_data(facts)}"
-        for facts in hosts
-        if (inventory.host(facts.name).lost or _is_loss_accepted(inventory)) and _may_have_newer_data(facts, revision)
-    )
+    described = []
+    for facts in hosts:
+        is_lost = inventory.host(facts.name).lost
+        if facts.left_behind:
+            described.append(describe_unused_copies(facts))
+        elif (is_lost or _is_loss_accepted(inventory)) and _may_have_newer_data(facts, revision):
+            described.append(
+                f"{facts.name} is {'declared lost' if is_lost else 'not the survivor'}, "
+                f"so its data was not inspected. Writes that only it has are lost. {describe_other_data(facts)}"
+            )
+    return "\n".join(described)
+
+
+def describe_unused_copies(facts: HostFacts) -> str:
+    """Return what a statement of loss says about a host's `left_behind`."""
+    extra = " ".join(describe_extra_writes(copy, with_keys=True) for copy in facts.left_behind)
+    return f"{facts.name}: {extra} The cluster will not have them. The files are kept."
 
 
 def _is_loss_accepted(inventory: Inventory) -> bool:
@@ -140,14 +215,25 @@ def _is_loss_accepted(inventory: Inventory) -> bool:
 
 
 def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:
-    """Return the host, path and data of each intact copy of an empty host's own member, newest first."""
+    """Return the host, path and data of each copy of an empty host's own member, newest first."""
     found = [
         (facts.name, copy.folder, copy.data)
         for facts in reached
         for copy in facts.nearby_data
-        if is_empty_host(facts) and not facts.marker and is_intact_own_copy(facts, copy.data)
+        if is_empty_host(facts) and not facts.marker and is_own_copy(facts, copy.data)
     ]
-    return sorted(found, key=lambda one: (one[2].last or (0, 0), one[2].revision or 0), reverse=True)
+    has_terms = all(data.last for _, _, data in found)
+
+    def rank(copy: tuple[str, str, DataDir]) -> tuple[int, int, bool, int]:
+        data = copy[2]
+        return data.last_term if has_terms else 0, _last_index(data), not data.is_damaged, data.revision or 0
+
+    return sorted(found, key=rank, reverse=True)
+
+
+def _last_index(data: DataDir) -> int:
+    """Return the last entry that either the WAL or the database has."""
+    return max(data.log.last_index if data.log else 0, data.consistent_index or 0)
 
 
 def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[str, Decisions]:
@@ -158,10 +244,16 @@ def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[s
     name, path, best = copies[0]
 
     def is_included(data: DataDir) -> bool:
-        is_earlier = (data.last or (0, 0)) <= (best.last or (0, 0)) and (data.revision or 0) <= (best.revision or 0)
-        return is_earlier and not data.error and data.cluster_id == best.cluster_id
+        if data.error or best.cluster_id not in (None, data.cluster_id):
+            return False
+        is_earlier = (data.last or (0, 0)) <= best.last if best.last else _last_index(data) <= _last_index(best)
+        return is_earlier and (best.revision is None or (data.revision or 0) <= best.revision)
 
     if not all(f.data.error or is_included(f.data) for f in reached if f.data and not is_empty_host(f)):
+        return "", Decisions()
+    newest = [copy for facts in hosts if facts.name == name for copy in facts.nearby_data if copy.folder == path]
+    has_member_data = any(facts.data and not is_empty_host(facts) for facts in reached)
+    if best.is_damaged and has_member_data and not newest[0].extra:  # A salvage would gain nothing.
         return "", Decisions()
     rest = [copy.data for facts in hosts if facts.name != name for copy in facts.nearby_data]
     has_all = all(map(is_included, rest)) and all(f.db_only_revision <= (best.revision or 0) for f in hosts)
@@ -191,10 +283,13 @@ def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, s
     if facts.machine.nearby_data:
         in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
         summary = f"There is etcd data in {', '.join(facts.machine.nearby_data)}, but {in_place.format(conf.data_dir)}."
+        summary = " ".join([summary, *map(describe_extra_writes, facts.left_behind)])
         if set(facts.machine.nearby_data) & set(facts.machine.volume_data):
             summary += f" {OTHER_VOLUME}"
         if _own_copies([facts]):
             return summary, f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
+        if any(copy.data.unread for copy in facts.nearby_data):
+            return summary, "That data could not be fetched. Check the connection and the disk (dmesg), then rerun."
         return summary, lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())
     if facts.db_only_revision <= revision:
         return (

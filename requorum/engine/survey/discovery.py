@@ -21,6 +21,7 @@ from requorum.facts.deployment.offline import find_data_dir
 from requorum.facts.deployment.resolve import (
     Deployment,
     OpaqueUnitError,
+    find_neighbour_data,
     find_neighbours,
     has_member_in_usual_file,
     interpret,
@@ -76,11 +77,20 @@ def discover(
     found = _read(name, remote, discovery.command(clues.named_unit), discovery.parse)
     found = replace(found, peer_projects=tuple(peers))
     _refuse(_check_definitions(name, remote, found, clues.named_unit))
-    needs_launcher = given.start_command or not _has_definition(found, unit)
+    deployment = _find_deployment(name, remote, found, clues, observed)
+    if deployment.conf is None:
+        return deployment
+    return replace(deployment, neighbour_data=find_neighbour_data(found, deployment.conf))
+
+
+def _find_deployment(
+    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+) -> Deployment:
+    needs_launcher = clues.given.start_command or not _has_definition(found, clues.unit)
     if needs_launcher and (deployment := _discover_launcher(name, remote, found, clues, observed)):
         return deployment
     try:
-        return _with_files(name, remote, found, lambda known: interpret(name, known, unit))
+        return _with_files(name, remote, found, lambda known: interpret(name, known, clues.unit))
     except OpaqueUnitError as error:
         clues = replace(clues, opaque_unit=error.unit)
     if deployment := _discover_launcher(name, remote, found, clues, observed):

@@ -16,16 +16,16 @@ from shlex import quote
 from typing import Any, TypeVar
 
 from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
-from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
 from requorum.engine.survey.discovery import Hints, discover
-from requorum.engine.survey.histories import find_unrelated, have_common_record, read_histories
+from requorum.engine.survey.histories import find_unrelated, read_histories
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
+from requorum.engine.survey.nearby import read_nearby_data
 from requorum.engine.survey.without_login import probe_quorum
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.config.observed import launcher_of
@@ -44,7 +44,6 @@ from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactNa
 from requorum.facts.machine import process
 from requorum.facts.machine import system as machine
 from requorum.facts.machine.activity import Activity
-from requorum.facts.machine.nearby_data import NearbyData
 from requorum.facts.machine.service import Unit
 from requorum.facts.network import ports
 from requorum.facts.network.addresses import answering_command, parse_resolved, resolve_command
@@ -172,16 +171,9 @@ class Surveyor:
             located, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())
         )
         found |= reached
-        with_volumes = [name for name, facts in reached.items() if facts.machine.volume_data]
-        reached |= each(with_volumes, "data", lambda name: self._with_volume_data(reached[name]))
-        if quorum:
-            serving = [name for name, facts in reached.items() if facts.machine.nearby_data and facts.api.is_healthy]
-            reached |= each(serving, "data", lambda name: self._with_data_left_behind(reached[name]))
-        else:
-            nearby = [name for name, facts in reached.items() if facts.machine.nearby_data and is_empty_host(facts)]
+        if not quorum:
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
-            reached |= each(nearby, "data", lambda name: self._with_nearby_data(reached[name], with_data))
         probed = self._with_links(reached)
         reached |= probed
         if any(reached[name].processes for name in unhealthy):
@@ -189,6 +181,8 @@ class Surveyor:
             others = [name for name in reached if name not in unhealthy]
             reached |= each(others, "facts", lambda name: self._with_fresh_status(reached[name]))
         reached |= self._with_histories(reached)
+        nearby = [name for name, facts in reached.items() if facts.machine.nearby_data or facts.machine.volume_data]
+        reached |= each(nearby, "data", lambda name: read_nearby_data(self.remotes, reached[name], [*reached.values()]))
         if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
             is_brief = not before and set() < found.keys() - reached.keys() <= self.probed_earlier
             seconds = BRIEF_SECONDS if is_brief else _seconds_to_probe(reached, before)
@@ -301,7 +295,8 @@ class Surveyor:
 
         def parse(outputs: Mapping[str, Output]) -> HostFacts:
             facts = _parse_host(name, outputs, self.platforms, found.source)
-            return replace(facts, bin_dir=hints.bin_dir, neighbours=found.neighbours)
+            host = replace(facts.machine, neighbour_data=found.neighbour_data)
+            return replace(facts, machine=host, bin_dir=hints.bin_dir, neighbours=found.neighbours)
 
         remote.variables = bound
         return self._read(name, batch, bound, parse)
@@ -441,54 +436,6 @@ class Surveyor:
                 return replace(facts, data=unreadable(str(error), unread=True))
             return replace(facts, db_only_revision=revision if revision > 1 else 0)
         return facts
-
-    def _with_nearby_data(self, facts: HostFacts, with_data: Sequence[HostFacts]) -> HostFacts:
-        """Read the data near the configured directory, and compare it with that of the members.
-
-        Data that was never written to is dropped: some packages start etcd when they are installed.
-        """
-        read = [self._read_nearby(self.remotes[facts.name], path, with_data) for path in facts.machine.nearby_data]
-        near = tuple(one for one in read if not one.data.unwritten)
-        return replace(
-            facts, nearby_data=near, machine=replace(facts.machine, nearby_data=tuple(one.folder for one in near))
-        )
-
-    def _with_volume_data(self, facts: HostFacts) -> HostFacts:
-        """Count the data in an unused volume as nearby, if it was written to and lists this host as a member."""
-        nearby = list(facts.machine.nearby_data)
-        for path in facts.machine.volume_data:
-            db = self._read_own_database(facts, path)
-            if db and db.revision > 1 and path not in nearby:
-                nearby.append(path)
-        return replace(facts, machine=replace(facts.machine, nearby_data=tuple(nearby)))
-
-    def _read_own_database(self, facts: HostFacts, path: str) -> Db | None:
-        """Return the database of a `member` directory; None unless it is readable and lists this host as a member."""
-        try:
-            db = read_database(self.remotes[facts.name], f"{path}/snap", read_db())
-        except (DataError, RemoteError):
-            return None
-        lists_host = any(set(member.peer_urls) & set(facts.conf.peer_urls) for member in db.members)
-        return db if lists_host else None
-
-    def _with_data_left_behind(self, facts: HostFacts) -> HostFacts:
-        """Read the nearby data that is ahead of a healthy member. The WAL of an ordinary old copy is not read."""
-        remote = self.remotes[facts.name]
-        ahead = []
-        for path in facts.machine.nearby_data:
-            db = self._read_own_database(facts, path)
-            if db and db.revision > revision_of(facts):
-                copy = self._read_nearby(remote, path, ())
-                ahead.append(replace(copy, data=replace(copy.data, db=db)))
-        return replace(facts, left_behind=tuple(ahead))
-
-    def _read_nearby(self, remote: Remote, path: str, with_data: Sequence[HostFacts]) -> NearbyData:
-        # If the path is a WAL directory that is no longer configured, its database is next to it.
-        member = path.removesuffix("/wal")
-        data = read_settled(lambda: _read_directories(remote, f"{member}/wal", f"{member}/snap"), is_in_use=False)
-        own, others = (remote, f"{member}/snap"), {f.name: (self.remotes[f.name], f.conf.snap_dir) for f in with_data}
-        related = [name for name, at in others.items() if data.db and have_common_record(own, data.db.revision, at)]
-        return NearbyData(path, data, frozenset(related))
 
     def leader_lost(self, facts: HostFacts) -> float | None:
         """Return the Unix time at which a member lost its leader; None if it is unknown."""

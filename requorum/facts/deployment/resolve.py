@@ -32,7 +32,7 @@ from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import overlay_for
 from requorum.facts.containers import docker as containers
-from requorum.facts.containers.docker import DOCKER
+from requorum.facts.containers.docker import DOCKER, Container
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import compose_settings, container_engine
 from requorum.facts.deployment.config_files import paths_of
@@ -45,6 +45,7 @@ from requorum.facts.deployment.discovery_errors import (
     unreadable_file,
 )
 from requorum.facts.deployment.foreign import rootless
+from requorum.facts.deployment.offline import find_data_dir
 from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Evidence, Problem
@@ -82,6 +83,8 @@ class Deployment:
     """The settings, read without knowing etcd's version or runtime. None if the survey will report them as invalid."""
     neighbours: tuple[str, ...] = ()
     """Other units that run an etcd with another data directory. Their processes are left alone."""
+    neighbour_data: tuple[str, ...] = ()
+    """See `Machine.neighbour_data`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +148,38 @@ def find_neighbours(found: Discovered, unit: str, conf: EtcdConfig, *, is_named:
     """Return `Deployment.neighbours` for a member whose settings were observed. `unit` is its own."""
     readings = [_read(other, found, "") for other in found.candidates if other.name != unit]
     return _neighbours(list(filter(None, readings)), conf, is_named=is_named)
+
+
+def find_neighbour_data(found: Discovered, conf: EtcdConfig) -> tuple[str, ...]:
+    """Return the data directories of the units and containers that define another member than this one."""
+    directories = []
+    for unit in found.candidates:
+        try:
+            reading = _read(unit, found, "")
+        except UnreadFileError:
+            continue
+        if reading and reading.conf and _is_other_member(reading.conf.name, reading.conf.peer_urls, conf):
+            directories.append(reading.conf.data_dir)
+    for container in found.containers:
+        name = _find_container_setting(container, "name") or "default"
+        peer_urls = _find_container_setting(container, "initial-advertise-peer-urls")
+        if peer_urls and "$" not in name + peer_urls and _is_other_member(name, peer_urls.split(","), conf):
+            directories.append(find_data_dir(container.created))
+    return tuple(directory for directory in directories if directory.startswith("/") and directory != conf.data_dir)
+
+
+def _find_container_setting(container: Container, setting: str) -> str:
+    if flag := re.search(rf"""(?:^|\s)--?{setting}[= ]["']?([^\s"']+)""", " ".join(container.created.words)):
+        return flag[1]
+    return container.created.environment.get(f"ETCD_{setting.upper().replace('-', '_')}", "")
+
+
+def _is_other_member(name: str, peer_urls: Sequence[str], conf: EtcdConfig) -> bool:
+    """Return whether a definition is that of another member. An earlier one of this member may have another address."""
+    if not peer_urls or set(peer_urls) & set(conf.peer_urls):
+        return False
+    ports = {url.rpartition(":")[2] for url in peer_urls}
+    return name != conf.name or ports.isdisjoint(url.rpartition(":")[2] for url in conf.peer_urls)
 
 
 class OpaqueUnitError(Exception):

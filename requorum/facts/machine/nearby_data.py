@@ -43,7 +43,8 @@ mounted_within() {{  # prints the mount points in the data directory $1 (except 
   printf %s "$found"
 }}
 near_by() {{  # prints other `member` directories near the data directory $1, each followed by //. It skips the member's
-  # own, its WAL $2, data moved aside, and the backups in $3. It adds the line `near_cut=yes` if the search timed out.
+  # own, its WAL $2, data moved aside, the backups in $3, and data that another etcd has open. It adds the line
+  # `near_cut=yes` if the search timed out.
   local at data=$1 wal=$2 backup=$3 parent=${{1%/*}} found= cut=
   # There is a WAL in the default place, although `wal-dir` points elsewhere.
   [[ $data/member/wal -ef $wal ]] || ! compgen -G "$data/member/wal/*.wal" > /dev/null || found=$data/member/wal//
@@ -51,7 +52,7 @@ near_by() {{  # prints other `member` directories near the data directory $1, ea
     [ "$at" != cut ] || {{ cut=$'\nnear_cut=yes'; continue; }}
     [[ ${{at%/*}} -ef $data/member/snap || ${{at%/*}} -ef $wal ]] && continue  # either may be a link
     at=${{at%/snap/db}}; at=${{at%/wal/*}}
-    [[ $at -ef $data/member || //$found == *"//$at//"* ]] || found+=$at//
+    [[ $at -ef $data/member || //$found == *"//$at//"* ]] || is_open_in_etcd "$at/snap/db" is_own_etcd || found+=$at//
   done < <({{ timeout {SECONDS} find -H "$data" /var/lib/etcd "${{parent:-/}}" -xdev -mindepth 1 -maxdepth {_LEVELS} \
     \( -name 'openshift-backup*' -o -path "$backup" -o -name docker -o -name containers -o -name kubelet \) -prune \
     -o -type f -size +0 \( -path '*/snap/db' -o -path '*/wal/*.wal' \) -print 2>/dev/null
@@ -60,8 +61,21 @@ near_by() {{  # prints other `member` directories near the data directory $1, ea
 }}
 """
 """Defines the shell functions `led_away DATA WAL` (for data without a WAL), `mounted_within DATA WAL`, `near_by DATA WAL
-BACKUP`.
+BACKUP`. The last one needs `is_own_etcd` and `is_open_in_etcd`.
 """
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraWrites:
+    """The writes of a nearby copy that the members' data lacks."""
+
+    count: int
+    """How many there are at most; 0 if the copy could not be read."""
+    has_diverged: bool = False
+    """The members' data continues with other entries, so it is another history."""
+    keys: tuple[str, ...] = ()
+    """The first keys that they write, as far as the WAL shows."""
+    more_keys: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,3 +84,5 @@ class NearbyData:
     data: DataDir
     shared: frozenset[str] = frozenset()
     """The hosts whose database has a record in common with this one, at the newest revision that both could have."""
+    extra: ExtraWrites | None = None
+    """None if a member has all of its writes, or if it is not the data of this host's cluster."""

@@ -353,6 +353,8 @@ class Machine:
     """If the WAL has at most one segment: nearby directories that contain etcd data."""
     volume_data: tuple[str, ...] = ()
     """Likewise for a container: the etcd data in other volumes that no running etcd uses. It may be another cluster's."""
+    neighbour_data: tuple[str, ...] = ()
+    """The data directories of the other etcd members that a unit or a container defines here, running or not."""
     nearby_search_timed_out: bool = False
     """The search for `near_by` timed out, so there may be more."""
     has_database: bool = False
@@ -489,6 +491,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             dangling_link=values.get("led_away", ""),
             nearby_data=_split(values.get("near_by", ""), "//"),
             volume_data=_split(values.get("volume_data", ""), "//"),
+            neighbour_data=known.neighbour_data if known else (),
             nearby_search_timed_out=values.get("near_cut") == "yes",
             has_database=values.get("database") == "yes",
             mounted_within=_split(values.get("mounted_within", ""), "//"),

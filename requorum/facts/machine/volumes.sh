@@ -1,12 +1,13 @@
 # shellcheck shell=bash
 # Find etcd data in the other volumes of Docker or Podman. The engine is not asked, because that could start it.
 
-# Succeed if a running etcd has the file $1 open.
+# Succeed if a running etcd has the file $1 open. A process for which the command $2 succeeds does not count.
 is_open_in_etcd() {
     local process name descriptor
     for process in /proc/[0-9]*; do
         { read -r name < "$process/comm"; } 2> /dev/null || continue
-        [[ $name == etcd* ]] || continue
+        [[ $name == etcd* && $name != etcd[cu]tl && $name != etcd-dump* ]] || continue
+        ! "${2:-false}" "$process" || continue
         for descriptor in "$process"/fd/*; do
             [[ ! $descriptor -ef $1 ]] || return 0
         done

@@ -6,13 +6,15 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
-
 from requorum.diagnosis.hazards.left_behind import find_data_left_behind
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.machine.nearby_data import NearbyData
+from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
 from tests.unit.builders import conf, data, healthy, inventory, survey
+
+
+def left(folder: str, copy: DataDir) -> NearbyData:
+    return NearbyData(folder, copy, extra=ExtraWrites((copy.revision or 13) - 1))
 
 
 def diagnose_with(*copies: NearbyData, revision: int = 1, data_dir: str = "/data/etcd") -> Diagnosis:
@@ -28,7 +30,7 @@ def test_the_printed_command_puts_the_newest_copy_in_place_and_deletes_nothing(t
     for folder in ("member", "old data"):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / "db").write_text(folder)
-    copies = (NearbyData("/older", data(0, revision=7)), NearbyData(f"{tmp_path}/old data", data(0)))
+    copies = (left("/older", data(0, revision=7)), left(f"{tmp_path}/old data", data(0)))
     [problem] = diagnose_with(*copies, data_dir=str(tmp_path)).problems
     assert "/older (revision 7)" in problem.summary
     [swap] = [line for line in problem.remedy.splitlines() if "cp -a" in line]
@@ -41,21 +43,27 @@ def test_the_printed_command_puts_the_newest_copy_in_place_and_deletes_nothing(t
     assert (tmp_path / "member/db").read_text() == "later writes"
 
 
-@pytest.mark.parametrize("copy", [data(1), data(0, error="its WAL is damaged")], ids=["another member's", "damaged"])
-def test_data_that_cannot_start_is_named_but_not_copied(copy: DataDir) -> None:
-    [problem] = diagnose_with(NearbyData("/old", copy)).problems
+def test_another_members_data_is_named_but_not_copied() -> None:
+    [problem] = diagnose_with(left("/old", data(1))).problems
     assert problem.code == "data-left-behind"
     assert "cp -a" not in problem.remedy
 
 
+def test_a_wal_next_to_an_unreadable_database_is_copied_and_then_salvaged() -> None:
+    [problem] = diagnose_with(left("/old", replace(data(0), db=None, error="the database cannot be read"))).problems
+    assert "The database in /old is unreadable, but its WAL has up to 12 writes" in problem.summary
+    assert "cp -aT /old" in problem.remedy
+    assert "salvages" in problem.remedy
+
+
 def test_a_cluster_that_was_written_to_gets_a_warning() -> None:
-    diagnosis = diagnose_with(NearbyData("/old", data(0)), revision=3)
+    diagnosis = diagnose_with(left("/old", data(0)), revision=3)
     assert (diagnosis.verdict, diagnosis.problems) == (Verdict.HEALTHY, ())
     assert any("/old (revision 50)" in line for line in diagnosis.proof)
 
 
 def test_the_operator_chooses_between_volumes() -> None:
-    copies = (NearbyData("/volumes/shop", data(0, revision=7)), NearbyData("/volumes/search", data(0)))
+    copies = (left("/volumes/shop", data(0, revision=7)), left("/volumes/search", data(0)))
     machine = replace(healthy(0).machine, volume_data=("/volumes/shop", "/volumes/search"))
     [problem] = find_data_left_behind([replace(healthy(0), left_behind=copies, machine=machine)])
     assert "another application's" in problem.summary

@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.misplaced_data import chosen_copy
+from requorum.diagnosis.hazards.misplaced_data import chosen_copy, find_data_ahead_of_quorum
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import candidates
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.nearby_data import NearbyData
+from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     STOPPED,
@@ -246,3 +246,41 @@ def test_copy_is_put_back_only_by_a_flag_without_quorum_and_with_every_host_acco
     assert chosen_copy(chosen, survey(healthy(0), host, healthy(2))) == ""
     assert codes(diagnose(chosen, hosts)) == [("data-not-in-place", name(1))]
     assert codes(diagnose(chosen, survey(emptied(0), host, unreachable(2)))) == [("host-not-declared-lost", name(2))]
+
+
+def ahead(copy: DataDir, *, has_diverged: bool = False) -> HostFacts:
+    """Return etcd-1, emptied, with a nearby copy that has ten writes which no member has."""
+    copies = (NearbyData(BAK, copy, extra=ExtraWrites(10, has_diverged, ("/app/k51",), 9)),)
+    return replace(near(BAK), nearby_data=copies, left_behind=copies)
+
+
+NEWER = wal_data(1, last=(2, 110), commit=110, consistent=110, revision=60)
+WAL_ONLY = replace(NEWER, db=None, error="the database cannot be read")
+DATABASE_ONLY = replace(NEWER, log=None, error="the write-ahead log cannot be read")
+
+
+@pytest.mark.parametrize("copy", [NEWER, WAL_ONLY, DATABASE_ONLY], ids=["intact", "WAL", "database"])
+def test_the_printed_command_keeps_the_writes_of_a_copy(copy: DataDir) -> None:
+    hosts = survey(leaderless(0, wal_data(0)), ahead(copy), emptied(2))
+    without_quorum = diagnose(inventory(), hosts).problems[-1]
+    [with_quorum] = find_data_ahead_of_quorum([ahead(copy)], inventory(), healthy(0))
+    for problem in (without_quorum, with_quorum):
+        assert (problem.code, problem.decisions) == ("misplaced-data", KEEP)
+        assert "10 writes" in problem.summary
+    chosen = with_decisions(inventory(), KEEP)
+    assert chosen_copy(chosen, hosts) == chosen_copy(chosen, survey(healthy(0), ahead(copy), healthy(2))) == BAK
+
+
+def test_no_flag_is_recommended_if_either_choice_loses_writes() -> None:
+    host = ahead(wal_data(1, samples={32: (2, 8)}), has_diverged=True)
+    without_quorum = diagnose(inventory(), survey(leaderless(0, wal_data(0)), host, emptied(2))).problems[-1]
+    [with_quorum] = find_data_ahead_of_quorum([host], inventory(), healthy(0))
+    for problem in (without_quorum, with_quorum):
+        assert (problem.code, problem.decisions) == ("misplaced-data", Decisions())
+        assert str(KEEP) in problem.remedy
+
+
+def test_the_writes_of_a_host_that_is_declared_lost_are_counted_and_named() -> None:
+    lost = diagnose(inventory(lost=[1]), survey(leaderless(0, wal_data(0)), ahead(NEWER), emptied(2)))
+    assert lost.acts
+    assert "up to 10 writes that no member has (keys: /app/k51 and 9 more)" in lost.loss

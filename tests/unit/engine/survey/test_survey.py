@@ -280,14 +280,13 @@ def test_failed_transfer_is_unread_and_bad_content_is_damaged(kind: type[RemoteE
     assert "Input/output error" in found.error
 
 
-@pytest.mark.parametrize(("other", "fetches"), [(healthy(0), 0), (leaderless(0), 1)], ids=["quorum", "none"])
-def test_old_copy_is_fetched_only_without_quorum(other: HostFacts, fetches: int) -> None:
-    """With quorum its content is irrelevant, and its WAL may be large."""
+@pytest.mark.parametrize("other", [healthy(0), leaderless(0)], ids=["quorum", "none"])
+def test_copy_on_an_emptied_host_that_cannot_be_fetched_is_not_taken_for_absent(other: HostFacts) -> None:
     remote = Slow(ConnectionLostError(name(1), expected="the WAL", found="a lost connection", advice=""))
     copy = machine(1, has_wal=False, nearby_data=("/var/lib/etcd/member.bak",))
     first = survey(other, replace(emptied(1), machine=copy))
-    Scripted({name(0): TimingOut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
-    assert remote.fetches == fetches
+    found = Scripted({name(0): TimingOut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
+    assert (remote.fetches, len(found[name(1)].left_behind)) == (1, 1)  # type: ignore[union-attr]
 
 
 def test_data_is_read_while_a_dead_host_is_still_timing_out() -> None:

@@ -169,6 +169,16 @@ def test_two_units_in_use_are_ambiguous_until_the_inventory_names_one(
     assert (found.unit, found.neighbours) == ("kv.service", ("events.service",))
 
 
+@pytest.mark.parametrize("is_same_member", [False, True])
+def test_data_of_a_stopped_unit_is_a_neighbours_if_it_is_another_member(
+    host: FakeSystemdHost, is_same_member: bool
+) -> None:
+    other = MEMBER.replace("/var/lib/etcd", "/var/lib/events")
+    other = other if is_same_member else other.replace(":2380", ":2382")
+    host.write({f"{SYSTEM}/kv.service": MEMBER, f"{SYSTEM}/events.service": other})
+    assert found_on(host, "kv.service").neighbour_data == (() if is_same_member else ("/var/lib/events",))
+
+
 def test_process_of_a_neighbour_is_not_the_members(host: FakeSystemdHost) -> None:
     def is_running(**bound: str) -> bool:
         return host.run(f"{IS_RUNNING}etcd_lives", bound).exit == 0

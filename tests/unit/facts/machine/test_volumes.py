@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.bundle import shell_script
+from requorum.facts.machine.nearby_data import NEARBY
 from requorum.facts.restore import STAGING_PREFIX
 
 
@@ -26,3 +27,21 @@ def test_only_the_data_that_no_etcd_uses_is_found(tmp_path: Path, inside: str) -
     script = f'{shell_script("facts/machine/volumes.sh")}{fake_etcd}; unused_volume_data "$1"'
     output = subprocess.check_output(["bash", "-c", script, "bash", data["own"], data["running"]], text=True)
     assert output == f"{data['old']}/member//"
+
+
+@pytest.mark.parametrize(
+    ("program", "is_own", "is_found"),
+    [("etcd", "false", False), ("etcd", "true", True), ("etcdutl", "false", True)],
+    ids=["another etcd", "the member, after a rename", "a tool"],
+)
+def test_nearby_data_that_another_etcd_has_open_is_left_out(
+    tmp_path: Path, program: str, is_own: str, is_found: bool
+) -> None:
+    (tmp_path / "other/member/snap").mkdir(parents=True)
+    (tmp_path / "other/member/snap/db").write_text("keys")
+    script = f"""{shell_script("facts/machine/volumes.sh")}{NEARBY}
+is_own_etcd() {{ {is_own}; }}
+printf {program} > /proc/$$/comm; exec 7< "$1/other/member/snap/db"
+near_by "$1/own" "$1/own/member/wal" /backup"""
+    output = subprocess.check_output(["bash", "-c", script, "bash", tmp_path], text=True)
+    assert (f"{tmp_path}/other/member//" in output) == is_found
