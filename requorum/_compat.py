@@ -1,6 +1,6 @@
 """Keep steps that were written for an earlier release working.
 
-Except for `add_moved_operations`, nothing here takes effect until an old module path is imported.
+Except for what `requorum.api.operations` calls, nothing here takes effect until an old module path is imported.
 A path of the first release issues one DeprecationWarning and adds the old names to today's modules and classes.
 That release reported findings as strings, so problems are converted.
 
@@ -14,6 +14,7 @@ import inspect
 import sys
 import warnings
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from pkgutil import resolve_name
@@ -376,6 +377,16 @@ def add_moved_operations(backup: ModuleType) -> None:
     """Give `operations.backup` the operations on the v2 store, which the steps of later releases expect there."""
     for name in ("back_up_v2", "list_v2_keys"):
         setattr(backup, name, resolve_name(f"requorum.procedures.v2.operations:{name}"))
+
+
+def add_move_data_aside(etcd: Any) -> None:
+    """Give `operations.etcd` the move of step 50 up to 0.6.0, which asserts that the whole data directory is empty."""
+
+    def move_data_aside(facts: Any, recovery: str) -> list[Any]:
+        changes = etcd.move_member_aside(facts, recovery)
+        return [replace(change, names=()) if hasattr(change, "names") else change for change in changes]
+
+    etcd.move_data_aside = move_data_aside
 
 
 def keep_script_subclasses() -> None:

@@ -17,7 +17,6 @@ from requorum.api import (
     Role,
     action,
     operations,
-    paths,
     postcondition,
     precondition,
     require,
@@ -39,17 +38,14 @@ JOIN_ADVICE = (
 
 @step(50, "Move the old data aside", on=Role.NEW_MEMBERS, when=ACTS, parallel=True)
 def test_move_data_aside(host: Host, cluster: Cluster) -> None:
-    """A new member needs an empty data directory. Nothing is deleted."""
+    """A new member must find no data. Nothing is deleted, and the files of other programs stay."""
     with precondition("the host is fenced", after=30):
         assert host.etcd.is_fenced()
-    with action("move the contents of the data directory aside") as executor:
-        executor.apply(operations.etcd.move_data_aside(host.facts, cluster.recovery))
+    with action("move etcd's files in the data directory aside") as executor:
+        executor.apply(operations.etcd.move_member_aside(host.facts, cluster.recovery))
     with postcondition("the data directory contains nothing that etcd would read"):
-        for directory in data_directories(host):
-            entries = host.check_output("ls -A %s", directory).splitlines()  # `listdir` would miss dotfiles
-            kept = ("lost+found", host.facts.unit.runtime.fence.removeprefix(f"{directory}/"))
-            left = [name for name in entries if name not in kept and not name.startswith(paths.BACKUP_STEM)]
-            assert not left, f"{directory} contains {', '.join(left)}."
+        left = host.etcd.left_in_data_directory()
+        assert not left, f"These are still there: {', '.join(left)}."
 
 
 @step(51, "Join the cluster", on=Role.JOINERS, when=ACTS)
@@ -112,12 +108,6 @@ def test_restart_survivor(host: Host, cluster: Cluster) -> None:
 
 
 # The details of the steps above
-
-
-def data_directories(host: Host) -> list[str]:
-    """Return the data directory, and a separate WAL directory if one exists."""
-    data, wal = host.facts.conf.data_dir, host.facts.conf.own_wal_dir
-    return [data, wal] if wal and host.file(wal).is_directory else [data]
 
 
 class Join:

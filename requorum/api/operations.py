@@ -10,4 +10,5 @@ from requorum.procedures.start import operations as restart
 from requorum.procedures.v2 import operations as v2
 
 _compat.add_moved_operations(backup)
+_compat.add_move_data_aside(etcd)
 _compat.keep_script_subclasses()

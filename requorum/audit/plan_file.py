@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 
 from requorum.audit.decoding import FieldError, decode
 
@@ -21,6 +21,9 @@ _OWN_RECORD = re.compile(rf"^--- .*\n\+\+\+ ((?:/var/lib/requorum|{REPORTS})/.*\
 
 _QUOTED_LOCAL_PATH = re.compile(r"'((?:backup/|<)[^'\n]*)'")
 """A path on the control node, which is quoted only on a machine where its directory has special characters."""
+
+_WHOLE_MOVE = re.compile(r"^(mv .*)/\* (.*(?<!/log)(?<!/log'))/    \(all but .*\)$")
+"""Up to release 0.6.0, a move aside also took other programs' files. A plan that allows that covers today's move."""
 
 _VOLATILE = tuple(
     (re.compile(pattern), replacement)
@@ -118,6 +121,16 @@ def parse(content: bytes) -> Plan:
         raise PlanFileError(f"is damaged: {error}") from None
 
 
+def in_present_words(plan: Plan) -> Plan:
+    """Return a plan with its changes described as this version describes them."""
+    changes = [replace(planned, change=list(map(_as_move_of_member, planned.change))) for planned in plan.changes]
+    return replace(plan, changes=changes)
+
+
+def _as_move_of_member(shown: str) -> str:
+    return _WHOLE_MOVE.sub(r"\1/member \2/    (only etcd's own files)", shown)
+
+
 def stable_text(shown: str, placeholders: Iterable[tuple[str, str]]) -> str:
     """Return the description of a change without what differs from run to run.
 
@@ -128,7 +141,7 @@ def stable_text(shown: str, placeholders: Iterable[tuple[str, str]]) -> str:
     for text, placeholder in placeholders:
         shown = shown.replace(text, placeholder)
     shown = _QUOTED_LOCAL_PATH.sub(r"\1", shown)
-    shown = _OWN_RECORD.sub(r"write \1", shown)
+    shown = _OWN_RECORD.sub(r"write \1", _as_move_of_member(shown))
     for pattern, replacement in _VOLATILE:
         shown = pattern.sub(replacement, shown)
     return shown

@@ -1,8 +1,11 @@
-"""Move the contents of a data directory aside, and back. Nothing is deleted or overwritten."""
+"""Move a member's files aside, and back. Nothing is deleted or overwritten.
+
+Invariant: other programs' files stay in the data directory. A launcher may delete the data if it misses its own file.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from requorum.changes.base import BACKUP_GLOB, LABELLED, ScriptChange, quote
 from requorum.facts.host import HostFacts
@@ -61,6 +64,17 @@ location. So an interrupted move is resumed, in either direction, and is never m
 """
 
 
+def _define_movable(names: tuple[str, ...]) -> str:
+    """Return the shell function `movable`, which is `contents` for only these names, or for all if there are none."""
+    tests = " -o ".join(f"-name {quote(name)}" for name in names) or "-true"
+    return f'{MOVE_FUNCTIONS}movable() {{ contents "$1" \\( {tests} \\) "${{@:2}}"; }}\n'
+
+
+def list_movable(directory: str, names: tuple[str, ...] = ()) -> str:
+    """Return a command that prints what `MoveAside` would move."""
+    return f"{_define_movable(names)}[ ! -d {quote(directory)} ] || movable {quote(directory)} || exit\n"
+
+
 @dataclass(frozen=True)
 class CreateDataDir(ScriptChange):
     """Create a missing data directory for etcd's user, who may not be allowed to do that."""
@@ -117,7 +131,7 @@ chown -- {quote(self.owner)} "$path" && sync "$path\""""
 
 @dataclass(frozen=True)
 class MoveAside(ScriptChange):
-    """Move the contents of a data directory into a subdirectory, except for backups and `lost+found`.
+    """Move a member's files into a subdirectory of its data directory. Backups and `lost+found` always stay.
 
     Each pass gets its own directory (1, 2, …), because a failed start of a new member may have created files again.
     A system directory is refused, whatever the survey found.
@@ -128,14 +142,18 @@ class MoveAside(ScriptChange):
     to: str
     needed: bool = True
     """Fail if `data_dir` does not exist."""
+    names: tuple[str, ...] = field(default=(), repr=False)
+    """The entries to move. Without any, all are moved, as is right for a WAL directory."""
 
     def describe(self) -> str:
+        if self.names:
+            return f"mv {quote(self.data_dir)}/member {quote(self.to)}/    (only etcd's own files)"
         return f"mv {quote(self.data_dir)}/* {quote(self.to)}/    (all but {BACKUP_GLOB}, lost+found)"
 
     def test(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
-        emptied = f'left=$(contents {data_dir}) && [ -z "$left" ] && ! passes {to} | grep -q part'
-        return f"{MOVE_FUNCTIONS}\n" + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
+        emptied = f'left=$(movable {data_dir}) && [ -z "$left" ] && ! passes {to} | grep -q part'
+        return _define_movable(self.names) + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
 
     def act(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
@@ -143,30 +161,40 @@ class MoveAside(ScriptChange):
 is_movable {data_dir} || return 1
 part=$(passes {to} | grep -m 1 part) || part=$(next_pass {to}).part
 mkdir_like {data_dir} "$(dirname {to})" {to} {to}/"$part" || return 1
-contents {data_dir} -print0 | rq_watch_size "Move the data aside" 0 {to}/"$part" move_into {to}/"$part" || return 1
+movable {data_dir} -print0 | rq_watch_size "Move the data aside" 0 {to}/"$part" move_into {to}/"$part" || return 1
 for part in $(passes {to} | grep part); do mv -nT {to}/"$part" {to}/"${{part%.part}}" || return 1; done
 sync {data_dir}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        machine = replace(facts.machine, data_entries=(), data_has_wal=False, data_used=0, dangling_link="")
+        entries = facts.machine.data_entries
+        if self.needed:
+            entries = tuple(entry for entry in entries if self.names and entry not in self.names)
+        machine = replace(facts.machine, data_entries=entries, data_has_wal=False, data_used=0, dangling_link="")
         return replace(facts, machine=machine, data=None)
 
 
 @dataclass(frozen=True)
 class MoveBack(ScriptChange):
-    """Undo `MoveAside` by restoring its first pass, which is the original data. Fails while etcd is running."""
+    """Undo `MoveAside` by restoring its first pass, which is the original data. Fails while etcd is running.
+
+    A pass of release 0.6.0 or earlier also has other programs' files. If one has been created again, the new file stays,
+    and the old one goes to `after_it`.
+    """
 
     data_dir: str
     aside: str
     after_it: str
     """The directory that receives the current contents and any later passes, which failed joins have left."""
+    names: tuple[str, ...] = field(default=(), repr=False)
+    """See `MoveAside.names`."""
 
     def describe(self) -> str:
-        clear = f"mv {quote(self.data_dir)}/* {quote(self.after_it)}/    (if it is not empty)"
+        moved = "member" if self.names else "*"
+        clear = f"mv {quote(self.data_dir)}/{moved} {quote(self.after_it)}/    (if it is not empty)"
         return f"{clear}\nmv {quote(self.aside)}/<the first pass>/* {quote(self.data_dir)}/"
 
     def test(self) -> str:
-        return f'{MOVE_FUNCTIONS}\n[ -z "$(passes {quote(self.aside)})" ]'
+        return f'{_define_movable(self.names)}[ -z "$(passes {quote(self.aside)})" ]'
 
     def act(self) -> str:
         data_dir, aside, after = quote(self.data_dir), quote(self.aside), quote(self.after_it)
@@ -178,15 +206,21 @@ for later in $(passes {aside} | tail -n +2); do  # later passes go first, so tha
   mv -nT {aside}/"$later" {after}/"$(next_pass {after})" || return 1
 done
 if [[ $first != *.part ]]; then
-  if [ -d {data_dir} ] && [ -n "$(contents {data_dir})" ]; then
+  if [ -d {data_dir} ] && [ -n "$(movable {data_dir})" ]; then
     is_movable {data_dir} || return 1
     pass={after}/$(next_pass {after})
     mkdir_like {aside}/"$first" "$(dirname {after})" {after} "$pass" || return 1
-    contents {data_dir} -print0 | rq_watch_size "Move the data aside" 0 "$pass" move_into "$pass" || return 1
+    movable {data_dir} -print0 | rq_watch_size "Move the data aside" 0 "$pass" move_into "$pass" || return 1
   fi
   mv -nT {aside}/"$first" {aside}/"$first.part" && first=$first.part || return 1
 fi
 mkdir_like {aside}/"$first" {data_dir} || return 1
+while IFS= read -r -d '' name; do
+  [ -e {data_dir}/"$name" ] || [ -L {data_dir}/"$name" ] || continue
+  [ -z "$(movable {aside}/"$first" -name "$name")" ] || continue
+  pass={after}/$(next_pass {after})
+  mkdir_like {aside}/"$first" "$(dirname {after})" {after} "$pass" && mv -nT {aside}/"$first/$name" "$pass/$name" || return 1
+done < <(contents {aside}/"$first" ! -name requorum.tmp -printf '%f\\0')
 find {aside}/"$first" -mindepth 1 -maxdepth 1 ! -name requorum.tmp -print0 |
   rq_watch_size "Move the data back" 0 {data_dir} move_into {data_dir} || return 1
 sync {data_dir}

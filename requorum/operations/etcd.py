@@ -311,28 +311,26 @@ def replaced_wal_directory(facts: HostFacts) -> str:
 
 
 def restore_data(facts: HostFacts) -> list[Change]:
-    """Undo `move_data_aside`. The host is fenced first, because a removed learner may be running on the current data."""
+    """Undo `move_member_aside`. The host is fenced first, because a removed learner may be running on the current data."""
     if facts.marker is None or not facts.moved_aside:
         return []
     recovery = facts.marker.recovery
-    leftovers = [to for _, to in _moves(facts, f"{recovery}-after")]
     moves = [
-        MoveBack(facts.name, source, to, after)
-        for (source, to), after in zip(_moves(facts, recovery), leftovers, strict=True)
+        MoveBack(facts.name, move.data_dir, move.to, leftovers.to, move.names)
+        for move, leftovers in zip(_moves(facts, recovery), _moves(facts, f"{recovery}-after"), strict=True)
     ]
     return [*([] if facts.fenced else runtime_of(facts).fence(facts)), *moves]
 
 
-def move_data_aside(facts: HostFacts, recovery: str) -> list[Change]:
-    """Move the old data into a subdirectory that etcd ignores. Nothing is deleted.
+def move_member_aside(facts: HostFacts, recovery: str) -> list[Change]:
+    """Move etcd's own files into a subdirectory that etcd ignores. Other programs' files stay, and nothing is deleted.
 
     A separate WAL directory is emptied into the same place, because etcd deletes that directory when it creates a WAL.
     A missing data directory is created.
     """
     data_dir = facts.conf.data_dir
-    moves = [MoveAside(facts.name, source, to, needed=source == data_dir) for source, to in _moves(facts, recovery)]
     create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, data_dir, facts.unit.user or "root")]
-    return [*create, *moves]
+    return [*create, *_moves(facts, recovery)]
 
 
 def put_back(facts: HostFacts, source: Process | str, run: str) -> list[Change]:
@@ -354,9 +352,13 @@ def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Chan
     return [GiveDirectory(facts.name, path, new_owner_of(facts), mode) for path, mode in sorted(modes.items())]
 
 
-def _moves(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:
-    to, wal_dir = f"{facts.conf.data_dir}/{aside_directory(recovery)}", facts.conf.own_wal_dir
-    return [(facts.conf.data_dir, to), *([(wal_dir, f"{to}/log")] if wal_dir else [])]
+def _moves(facts: HostFacts, recovery: str) -> list[MoveAside]:
+    conf = facts.conf
+    to = f"{conf.data_dir}/{aside_directory(recovery)}"
+    moves = [MoveAside(facts.name, conf.data_dir, to, names=conf.own_entries)]
+    if conf.own_wal_dir:
+        moves.append(MoveAside(facts.name, conf.own_wal_dir, f"{to}/log", needed=False))
+    return moves
 
 
 def aside_directory(recovery: str) -> str:

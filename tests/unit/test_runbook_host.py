@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import subprocess
 from contextlib import nullcontext
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path, PurePosixPath
 from types import ModuleType, SimpleNamespace
@@ -12,7 +13,7 @@ from typing import Any, get_type_hints
 
 import pytest
 
-from requorum.api import Host, Role, Roles, paths, role, step
+from requorum.api import EtcdMember, Host, Role, Roles, paths, role, step
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
@@ -25,6 +26,7 @@ from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
 from runbook import test_2_backup, test_5_rejoin, test_stale_members
 from tests.unit.builders import conf, emptied, inventory, leaderless, survey
+from tests.unit.local_shell import LocalShell
 
 MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
 STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
@@ -59,17 +61,19 @@ def without_action(monkeypatch: pytest.MonkeyPatch, module: ModuleType) -> None:
         monkeypatch.setattr(module, phase, lambda *_, **__: nullcontext(SimpleNamespace(apply=lambda _: None)))
 
 
-@pytest.mark.parametrize("left", ["", "data/member", "data/.hidden", "wal/0.wal"])
-def test_only_backups_and_lost_and_found_may_stay_in_an_emptied_directory(
+@pytest.mark.parametrize("left", ["", "data/member", "wal/0.wal"])
+def test_no_file_of_etcd_may_stay_in_a_joiners_directories(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, left: str
 ) -> None:
     without_action(monkeypatch, test_5_rejoin)
-    for name in ("data/lost+found", "data/openshift-backup-requorum-r1", "data/proxy", left):
+    for name in ("data/lost+found", "data/openshift-backup-requorum-r1", "data/proxy", "data/.marker", left):
         (tmp_path / name).mkdir(parents=True, exist_ok=True)
-    conf = SimpleNamespace(data_dir=f"{tmp_path}/data", own_wal_dir=f"{tmp_path}/wal")
-    unit = SimpleNamespace(runtime=SimpleNamespace(fence=f"{tmp_path}/data/proxy"))
-    host = local_host(name="etcd-0", conf=conf, unit=unit, machine=SimpleNamespace(data_exists=True))
-    with pytest.raises(AssertionError, match=f"contains {Path(left).name}.") if left else nullcontext():
+    facts = replace(emptied(0), conf=conf(0, ETCD_DATA_DIR=f"{tmp_path}/data", ETCD_WAL_DIR=f"{tmp_path}/wal"))
+    shell = LocalShell(variables={"etcd_fence": f"{tmp_path}/data/proxy"})
+    run: Any = SimpleNamespace(survey={facts.name: facts}, remotes={facts.name: shell})
+    host: Any = SimpleNamespace(facts=facts, etcd=EtcdMember(run, facts.name))
+    monkeypatch.setattr(EtcdMember, "is_fenced", lambda _: True)
+    with pytest.raises(AssertionError, match=f"still there: {tmp_path}/{left}.") if left else nullcontext():
         test_5_rejoin.test_move_data_aside(host, SimpleNamespace(recovery="r1"))
 
 

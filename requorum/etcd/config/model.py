@@ -271,6 +271,14 @@ class EtcdConfig:
         return "" if self.wal_dir.startswith(f"{self.data_dir}/") else self.wal_dir
 
     @property
+    def own_entries(self) -> tuple[str, ...]:
+        """The names in the data directory that belong to etcd. `proxy` is the directory of its v2 proxy."""
+        names = ["member", "proxy"]
+        if not self.own_wal_dir:
+            names.append(self.wal_dir.removeprefix(f"{self.data_dir}/").partition("/")[0])
+        return tuple(dict.fromkeys(names))
+
+    @property
     def peer_urls(self) -> tuple[str, ...]:
         """The advertised peer URLs, sorted as etcd lists them."""
         return tuple(sorted(split_urls(self.effective("initial-advertise-peer-urls"))))

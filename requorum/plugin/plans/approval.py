@@ -60,7 +60,7 @@ def load(config: pytest.Config, given: str | None, inventory: Inventory) -> None
     try:
         with (path / plan_file.NAME if given and path.is_dir() else path).open("rb") as file:
             content = file.read(plan_file.MAX_BYTES + 1)
-        plan = plan_file.parse(content)
+        plan = plan_file.in_present_words(plan_file.parse(content))
         if plan.cluster != inventory.cluster:
             raise PlanFileError(f"is for cluster {plan.cluster}, but the inventory describes {inventory.cluster}")
     except (OSError, PlanFileError) as error:

@@ -8,7 +8,7 @@ from requorum.facts.bump import Purpose, aside_id, bump_stage, is_swapping, stag
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.restore import Stage, stage_of, staging_directory
-from requorum.operations.etcd import move_data_aside
+from requorum.operations.etcd import move_member_aside
 from requorum.procedures.bump.changes import Force, StageBump
 from requorum.procedures.restore.changes import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.procedures.restore.operations import separate_wal_dir
@@ -88,7 +88,7 @@ def swap(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> list[Cha
     """Move the old data aside, and put the staged data in its place."""
     staging = _staging(facts, recovery, purpose)
     is_installed = stage_of(facts, staging_id(recovery, purpose)) is Stage.INSTALLED
-    aside = [] if is_installed else move_data_aside(facts, aside_id(recovery, purpose))
+    aside = [] if is_installed else move_member_aside(facts, aside_id(recovery, purpose))
     return [*aside, InstallRestored(facts.name, staging, separate_wal_dir(facts)), RemoveStaging(facts.name, staging)]
 
 

@@ -121,7 +121,7 @@ database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options
 
 @dataclass(frozen=True)
 class InstallRestored(ScriptChange):
-    """Move the staged data into a data directory that `MoveAside` has emptied. Fails while etcd is running.
+    """Move the staged data into a data directory after `MoveAside`. Fails while etcd is running.
 
     Do not repeat `MoveAside` once the stage is `INSTALLED`: it would move the restored data.
     """
@@ -151,7 +151,7 @@ data=${{staged%/*}}
 ! etcd_lives || {{ echo "etcd is running, so its data was not replaced" >&2; return 1; }}
 if [ ! -d "$installed" ]; then
   [ -d "$staged/member" ] || {{ echo "$staged does not contain the restored data" >&2; return 1; }}
-  left=$(contents "$data"; [ ! -d "$wal" ] || contents "$wal")
+  left=$(contents "$data" -name member; [ ! -d "$wal" ] || contents "$wal")
   [ -z "$left" ] || {{ echo "The old data has not been moved aside:" $left >&2; return 1; }}
   mv -T "$staged" "$installed" && sync "$data" || return 1
 fi

@@ -50,7 +50,7 @@ def stage(
 
 def install(facts: HostFacts, recovery: str) -> list[Change]:
     """Move the old data aside, unless that is done, and the staged data into its place. `stage` has made the directory."""
-    moves = [] if has_restored_data(facts) else etcd.move_data_aside(facts, recovery)
+    moves = [] if has_restored_data(facts) else etcd.move_member_aside(facts, recovery)
     return [*moves, InstallRestored(facts.name, staging_directory(facts, recovery), separate_wal_dir(facts))]
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from requorum import operations
+from requorum.audit.plan_file import stable_text
 from requorum.changes import ChangeFailedError
 from requorum.changes.data_dir import MoveAside, MoveBack
 from requorum.facts.host import HostFacts
@@ -211,7 +212,7 @@ class Moved:
 
     def out(self, shell: LocalShell | None = None) -> None:
         """Move the data aside. Raises ChangeFailedError if that is interrupted."""
-        for change in operations.etcd.move_data_aside(self.host(), "r1"):
+        for change in operations.etcd.move_member_aside(self.host(), "r1"):
             change.do(shell or self.shell)
 
     def back(self, shell: LocalShell | None = None) -> None:
@@ -234,6 +235,41 @@ def test_data_and_a_separate_wal_are_moved_back(moved: Moved) -> None:
     assert moved.tree() == moved.found
     assert not moved.after.exists()
     assert operations.etcd.restore_data(moved.host()) == []
+
+
+def test_files_of_other_programs_stay_in_place(moved: Moved) -> None:
+    """An entry script may delete the data if it misses its marker."""
+    moved.out()
+    assert [path.name for path in (moved.aside / "1").iterdir()] == ["member"]
+    moved.join()
+    (moved.data / "pid").write_text("new")
+    moved.back()
+    assert moved.tree() == moved.found | {str(moved.data / "pid"): "new"}
+
+
+def test_a_wal_directory_inside_the_data_directory_is_moved_too(tmp_path: Path, shell: LocalShell) -> None:
+    data = data_dir(tmp_path)
+    (data / "log").mkdir()
+    host = facts(0, conf=conf(0, ETCD_DATA_DIR=str(data), ETCD_WAL_DIR=f"{data}/log"))
+    for change in operations.etcd.move_member_aside(host, "r1"):
+        change.do(shell)
+    assert sorted(os.listdir(data / "openshift-backup-requorum-r1/1")) == ["log", "member"]
+
+
+@pytest.mark.parametrize("is_created_again", [False, True])
+def test_what_an_earlier_release_moved_aside_comes_back(moved: Moved, is_created_again: bool) -> None:
+    MoveAside(HOST, str(moved.data), str(moved.aside)).do(moved.shell)
+    if is_created_again:
+        (moved.data / ".hidden").write_text("new")
+    moved.back()
+    assert moved.tree() == moved.found | {str(moved.data / ".hidden"): "new" if is_created_again else "x"}
+    assert [path.read_text() for path in moved.after.rglob(".hidden")] == ["x"] * is_created_again
+
+
+def test_a_plan_of_an_earlier_release_covers_the_move() -> None:
+    member, wal = operations.etcd.move_member_aside(facts(0, conf=conf(0, ETCD_WAL_DIR="/log")), "r1")
+    assert stable_text(replace(member, names=()).describe(), ()) == member.describe()
+    assert stable_text(wal.describe(), ()) == wal.describe()
 
 
 @pytest.mark.parametrize("joins", [1, 2])

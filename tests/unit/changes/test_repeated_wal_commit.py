@@ -15,7 +15,7 @@ from requorum.changes import Change, ChangeFailedError
 from requorum.changes.wal import CommitWal, RestoreWal, wal_written_since
 from requorum.facts.machine import system as machine
 from requorum.facts.machine.system import Machine
-from requorum.operations.etcd import move_data_aside
+from requorum.operations.etcd import move_member_aside
 from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, recovery_marker, unit
 from tests.unit.etcd.wal_writer import FIRST
@@ -88,7 +88,7 @@ def test_a_former_survivor_joins_with_its_wal_moved_aside(
     surveyed = replace(
         disk.facts, unit=unit(STOPPED), marker=replace(recovery_marker(1), recovery="r1"), machine=seen(disk, shell)
     )
-    for change in move_data_aside(surveyed, "r1"):
+    for change in move_member_aside(surveyed, "r1"):
         assert change.do(shell)
     applied: list[list[Change]] = []
 

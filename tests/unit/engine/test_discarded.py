@@ -26,7 +26,7 @@ from requorum.engine.run import Run
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.facts.machine.disk import Room
 from requorum.facts.marker import RepairWork, Restore
-from requorum.operations.etcd import move_data_aside
+from requorum.operations.etcd import move_member_aside
 from requorum.procedures.restore.snapshots.search import search_runs
 from requorum.salvage.reading.sides import measure_loss
 from requorum.salvage.rescue.bolt_writer import write_database
@@ -185,7 +185,7 @@ def test_a_restore_fetches_what_it_moved_aside_and_no_search_recommends_that(run
     run.remotes = {host.name: LocalShell()}
     run.diagnosis = Diagnosis(Verdict.RESTORE, (), plans=(RestorePlan(Restore("", "", ()), snapshot),))
     assert HostData(run).copies(host.name) == []
-    for change in move_data_aside(host, run.recovery):
+    for change in move_member_aside(host, run.recovery):
         change.do(LocalShell())
     list_discarded(run, [host.name], HostData(run))
     [record] = recorded(run, KeysDiscarded)

@@ -25,7 +25,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine import system as machine
 from requorum.facts.machine.system import Machine
 from requorum.operations.backup import BackupPaths, back_up_data
-from requorum.operations.etcd import commit_wal, move_data_aside
+from requorum.operations.etcd import commit_wal, move_member_aside
 from requorum.operations.fence import fence_host
 from requorum.problems import Problem
 from tests.unit.builders import conf, data, facts, node, process
@@ -222,11 +222,11 @@ def test_a_separate_wal_directory_is_backed_up_committed_and_moved_aside(
     (elsewhere / FIRST).rename(disk.wal)
     assert disk.read().commit == 9
     disk.wal.rename(elsewhere / FIRST)
-    for aside in move_data_aside(moved, "r1"):
+    for aside in move_member_aside(moved, "r1"):
         aside.do(shell)
     assert list(elsewhere.iterdir()) == []
     elsewhere.rmdir()
-    assert [aside.do(shell) for aside in move_data_aside(moved, "r1")] == [False, False]
+    assert [aside.do(shell) for aside in move_member_aside(moved, "r1")] == [False, False]
     assert list((disk.folder / "openshift-backup-requorum-r1").glob(f"log/1/{FIRST}"))
 
 

@@ -211,7 +211,9 @@ def test_an_unknown_member_list_is_an_error() -> None:
 
 def test_data_is_moved_to_a_directory_that_etcd_ignores() -> None:
     to = f"{DATA_DIR}/openshift-backup-requorum-r1"
-    assert operations.etcd.move_data_aside(stopped(0), "r1") == [MoveAside(ONE, DATA_DIR, to)]
+    assert operations.etcd.move_member_aside(stopped(0), "r1") == [
+        MoveAside(ONE, DATA_DIR, to, names=("member", "proxy"))
+    ]
 
 
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.16", "3.10.0"])
@@ -387,7 +389,7 @@ SEQUENCES: list[tuple[HostFacts, list[Change]]] = [
         operations.etcd.list_only_itself(old),
         operations.etcd.list_members(old, healthy(0, members(0, 1))),
         operations.etcd.start_joiner(old, old),
-        operations.etcd.move_data_aside(old, "r1"),
+        operations.etcd.move_member_aside(old, "r1"),
         operations.marker.write_marker(old, recovery_marker()),
         operations.marker.remove_marker(old, whole=True, reached=()),
         operations.marker.write_force_marker(old, recovery_marker()),

@@ -294,7 +294,7 @@ def test_with_all_settings_in_etcd_conf_the_marker_and_the_backup_have_the_first
 def test_a_missing_data_directory_is_created_for_a_joiner(tmp_path: Path) -> None:
     joiner = replace(emptied(1), machine=machine(1, has_wal=False, data_exists=False))
     assert check_joinable(joiner, leaderless(0), ()) == []
-    create = operations.etcd.move_data_aside(joiner, "r1")[0]
+    create = operations.etcd.move_member_aside(joiner, "r1")[0]
     assert create == CreateDataDir(name(1), "/var/lib/etcd", "etcd")
     path = tmp_path / "etcd/default"
     assert CreateDataDir(name(1), str(path), tmp_path.owner()).do(LocalShell())

@@ -381,7 +381,7 @@ def test_configuration_is_restored_if_it_differs() -> None:
 def test_data_is_moved_back_if_it_was_moved_aside() -> None:
     host = marked(SET_ASIDE, stopped(2))
     folder = f"/var/lib/etcd/{ASIDE_2}"
-    back = MoveBack(name(2), "/var/lib/etcd", folder, f"{folder}-after")
+    back = MoveBack(name(2), "/var/lib/etcd", folder, f"{folder}-after", ("member", "proxy"))
     assert operations.etcd.restore_data(host) == [*operations.fence.fence_host(host), back]
     assert operations.etcd.restore_data(marked(stopped(2), stopped(2))) == []
     of_another = replace(host, machine=replace(host.machine, data_aside=frozenset({"r0", f"{RECOVERY}-after"})))
@@ -400,7 +400,7 @@ def test_separate_wal_directory_is_moved_back() -> None:
     host = replace(JOINED, conf=conf(2, ETCD_WAL_DIR="/log"), machine=replace(JOINED.machine, data_aside=there))
     folder = f"/var/lib/etcd/{ASIDE_2}"
     assert operations.etcd.restore_data(marked(host, stopped(2))) == [
-        MoveBack(name(2), "/var/lib/etcd", folder, f"{folder}-after"),
+        MoveBack(name(2), "/var/lib/etcd", folder, f"{folder}-after", ("member", "proxy")),
         MoveBack(name(2), "/log", f"{folder}/log", f"{folder}-after/log"),
     ]
 
