@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
+from requorum.bundle import shell_script
 from requorum.decisions import Decisions
 from requorum.etcd.config import env_file
 from requorum.etcd.config.command import UnfollowedError
@@ -63,9 +64,11 @@ _IF_NODE_REINSTALLED = (
     "If this kubeadm node was reinstalled, name it with `--lost` and rerun. When the cluster is back, "
     "delete its Node object and add it again with `kubeadm join --control-plane`."
 )
+_COMPOSE_FILES = "compose-files"
+_CREATE_CONTAINER = "docker compose up --no-start --no-recreate"
 _IF_COMPOSE = (
     "If Docker Compose runs etcd here and its container was removed, create the container again without starting it. "
-    "In the project's directory, with your usual options, run:\n  docker compose up --no-start --no-recreate"
+    f"In the project's directory, with your usual options, run:\n  {_CREATE_CONTAINER}"
 )
 _NAMES_ETCD = re.compile(r"""^\s*ExecStart\s*=(.*[\s/"'])?etcd([\s"'\\]|$)""", re.MULTILINE)
 _HIDES_ENVIRONMENT = re.compile(r"^ExecStart=.*\b(runc|crun|rkt|ctr|nerdctl|docker|podman)\s", re.MULTILINE)
@@ -550,6 +553,8 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
         units = re.findall(r"[^/]+\.service$", found.processes[min(found.processes)])
         return unknown_launcher(host, summary, "".join(units))
     found = replace(found, data=(*found.data, *found.volume_data))
+    if found.has_docker and (files := _find_compose_files(found)):
+        return _without_container(host, found, files)
     data = f"There is etcd data in {', '.join(found.data)}." if found.data else f"{USUAL_DATA} contains no data."
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
     remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT}\n"
@@ -557,4 +562,25 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
     remedy += f"Something else may start etcd here. {advise_commands()}\n"
     remedy += "Otherwise, restore etcd's unit and configuration." if found.data else _IF_REPROVISIONED
     problem = Problem("etcd-not-found", host, summary, remedy)
-    return _as_error(problem, _OR_LOST, _IF_NODE_REINSTALLED, is_blank=not found.data)
+    return _as_error(problem, _OR_LOST, is_blank=not found.data)
+
+
+def _find_compose_files(found: Discovered) -> list[str]:
+    """Return the host's Compose files that name an image of etcd. Raises UnreadFileError until they were looked for."""
+    if _COMPOSE_FILES not in found.files.answers:
+        script = shell_script("facts/deployment/compose_files.sh")
+        raise UnreadFileError(questions=f'list_files() {{\n{script}}}\nanswer {_COMPOSE_FILES} "$(list_files)"\n')
+    return found.files.answers[_COMPOSE_FILES].splitlines()
+
+
+def _without_container(host: str, found: Discovered, files: Sequence[str]) -> DiscoveryError:
+    """Return the error for a host that has only a Compose file of etcd. Its data may be anywhere, so none is given up."""
+    summary = f"etcd has no container and no process. Compose defines it in {', '.join(files)}."
+    if found.data:
+        summary += f" There is etcd data in {', '.join(found.data)}."
+    remedy = (
+        "Create the container again without starting it, and rerun. In the directory of this member's project, "
+        f"with your usual options, run:\n  {_CREATE_CONTAINER}\n"
+        "If the image can no longer be pulled, load it from another machine, or name another image of the same etcd version."
+    )
+    return DiscoveryError(Problem("etcd-not-found", host, summary, remedy), is_blank=not found.data)
