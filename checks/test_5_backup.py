@@ -1,8 +1,20 @@
-"""Is there a backup to restore if no member survives? This check changes nothing."""
+"""Is there a backup to restore, and does the cluster still have its data? These checks change nothing."""
 
 from __future__ import annotations
 
-from requorum.api import ALWAYS, Cluster, Role, inspect_newest_backup, note_each, postcondition, require, step
+from requorum.api import (
+    ALWAYS,
+    ANSWERS,
+    Cluster,
+    Role,
+    compare_with_backups,
+    inspect_newest_backup,
+    note_each,
+    postcondition,
+    require,
+    skip,
+    step,
+)
 
 
 @step(50, "Check the age of the newest backup", on=Role.CONTROL_NODE, when=ALWAYS)
@@ -12,3 +24,13 @@ def test_newest_backup(cluster: Cluster) -> None:
         problems, notes = inspect_newest_backup(cluster.run.inventory)
         require(problems)
     note_each(notes)
+
+
+@step(51, "Compare the cluster with its backups", on=Role.CONTROL_NODE, when=ANSWERS)
+def test_has_backed_up_data(cluster: Cluster) -> None:
+    """Members that have lost their data can bootstrap an empty cluster, which is healthy and has the same ID."""
+    with postcondition("the cluster has the data of its newest backup, unless a recovery explains the difference"):
+        problems, unknown = compare_with_backups(cluster.run)
+        require(problems)
+    if unknown:
+        skip(unknown)

@@ -7,10 +7,12 @@ from requorum.statefulset.api import (
     On,
     PodHost,
     StatefulSet,
+    compare_with_backups,
     inspect_newest_backup,
     note_each,
     postcondition,
     require,
+    skip,
     step,
     verify_certificates,
 )
@@ -52,3 +54,13 @@ def test_newest_backup(statefulset: StatefulSet) -> None:
         problems, notes = inspect_newest_backup(statefulset.run.inventory)
         require(problems)
     note_each(notes)
+
+
+@step(51, "Compare the cluster with its backups", on=On.CONTROL_NODE, when=ALWAYS)
+def test_has_backed_up_data(statefulset: StatefulSet) -> None:
+    """Members that have lost their data can bootstrap an empty cluster, which is healthy and has the same ID."""
+    with postcondition("the cluster has the data of its newest backup, unless a recovery explains the difference"):
+        problems, unknown = compare_with_backups(statefulset.run)
+        require(problems)
+    if unknown:
+        skip(unknown)

@@ -155,6 +155,7 @@ _SUBJECTS = {
     "FlannelHosts": "requorum.platforms.flannel.fixture",
     "ControlPlane": "requorum.platforms.kubernetes.fixture",
     "Masters": "requorum.platforms.openshift.fixture",
+    "compare_with_backups": "requorum.procedures.backup.hosts",
     "inspect_newest_backup": "requorum.procedures.backup.newest",
     "Restoration": "requorum.procedures.restore.fixture",
     "compare_with_snapshot": "requorum.procedures.restore.fixture",
@@ -169,6 +170,7 @@ if TYPE_CHECKING:
     from requorum.platforms.flannel.fixture import FlannelHosts
     from requorum.platforms.kubernetes.fixture import ControlPlane
     from requorum.platforms.openshift.fixture import Masters
+    from requorum.procedures.backup.hosts import compare_with_backups
     from requorum.procedures.backup.newest import inspect_newest_backup
     from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
     from requorum.procedures.restore.snapshots.trial import distribute_snapshot

@@ -15,7 +15,7 @@ from requorum.backups.stores.s3_client import NORMAL, QUICK, S3Client
 from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.location import Location
 
-_MOVE_IT = "To end this warning, delete or rename it."
+_MOVE_IT = "It may be the only copy of that data. Delete it only if you no longer need the data."
 
 
 def backups_location(configured: Location | None) -> Location:
@@ -47,6 +47,8 @@ class Pruned:
     """The last backups from before restores and bumps. They stay, because they may have the only copy of lost writes."""
     warnings: list[str] = field(default_factory=list)
     """Why each of the others stays."""
+    with_lost_data: list[Location] = field(default_factory=list)
+    """The backups with data that the cluster lacks, or may lack."""
 
 
 def prune(store: Store, new: Backup, keep: int, unread: dict[str, StoreError] | None = None) -> Pruned:
@@ -66,6 +68,13 @@ def prune(store: Store, new: Backup, keep: int, unread: dict[str, StoreError] | 
         if backup.location not in checked:  # this reads the whole backup
             checked[backup.location] = not backup.damage()
         return checked[backup.location]
+
+    # While a loss is neither repaired nor accepted, every backup from before it stays.
+    last_before_loss = max((*new.manifest.lacks, *new.manifest.uncompared), default="")
+    for backup in list(older):
+        if backup.name <= last_before_loss or backup.name in new.manifest.given_up:
+            older.remove(backup)
+            pruned.with_lost_data.append(backup.location)
 
     for backup in older:
         if backup.manifest.cluster_id not in own_ids:
@@ -109,6 +118,7 @@ def _is_superseded(old: Backup, kept: list[Backup], is_intact: Callable[[Backup]
     return any(
         one.manifest.cluster_id == old.manifest.cluster_id
         and one.manifest.revision >= old.manifest.revision
+        and old.name not in one.manifest.lacks
         and not one.manifest.v2_error
         and is_intact(one)
         for one in kept

@@ -69,6 +69,15 @@ class PastBump:
 
 
 @dataclass(frozen=True)
+class Landmarks:
+    """The keys of a snapshot that were created up to a revision."""
+
+    up_to: int
+    keys: str
+    """The result of `landmarks.describe_key` for each key, separated by spaces."""
+
+
+@dataclass(frozen=True)
 class Manifest:
     cluster: str
     """The inventory's name for the cluster."""
@@ -101,6 +110,14 @@ class Manifest:
     """The snapshot's Raft index; 0 if it is not recorded. With `member_ids`, it spares a search the download."""
     member_ids: tuple[str, ...] = ()
     """The snapshot's members, including removed ones, in hexadecimal."""
+    lacks: tuple[str, ...] = ()
+    """The names of earlier backups whose data the cluster had lost."""
+    uncompared: tuple[str, ...] = ()
+    """The names of earlier backups with which the cluster could not be compared, because a read failed."""
+    given_up: tuple[str, ...] = ()
+    """The names of earlier backups with data whose loss was accepted. `--keep` never removes them."""
+    landmarks: Landmarks | None = None
+    """None if the release that took the backup did not compare the cluster with earlier ones."""
 
     @property
     def is_encrypted(self) -> bool:
@@ -177,6 +194,10 @@ class Backup:
     @property
     def location(self) -> Location:
         return self.folder.location
+
+    @property
+    def name(self) -> str:
+        return self.location.name
 
     @property
     def is_local(self) -> bool:

@@ -57,6 +57,12 @@ def add_arguments(parser: Parser) -> None:
         help="encrypt to this age or SSH public key, besides backup.encrypt_to (repeatable)",
     )
     add("--keep", metavar="N", type=count_of("backups"), help="then remove all but this cluster's newest N backups")
+    add(
+        "--accept-loss-of",
+        default="",
+        metavar="BACKUP",
+        help="record that the cluster is meant to lack this earlier backup's data",
+    )
     parser.add_options("ask-pass", "ask-become-pass")
     add_option(parser)
 
@@ -88,7 +94,8 @@ def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document)
     try:
         recipients = parse_recipients([*args.encrypt_to, *inventory.backup.encrypt_to])
         with ProgressDisplay(sys.stdout).running():
-            outcome = take_backup(inventory, location, args.keep, recipients, resolve_name(_JOBS[inventory.kind]))
+            job = resolve_name(_JOBS[inventory.kind])
+            outcome = take_backup(inventory, location, args.keep, recipients, job, Path(args.accept_loss_of).name)
     except IdentityError as error:
         return _give_up(document, USAGE_ERROR, [f"The backup cannot be encrypted: {error}."], [error.advice])
     except LocalDiskFullError as error:
@@ -119,7 +126,8 @@ def _describe(outcome: Outcome) -> Document:
         "message": "\n".join(outcome.failures) or "The backup was saved and verified.",
         "directory": str(outcome.backup.location),
         "manifest": json.loads(outcome.backup.manifest.text()),
-        "warnings": outcome.warnings,
+        "warnings": [*outcome.warnings, *map(str, outcome.losses)],
+        "codes": [problem.code for problem in outcome.losses],
         "removed": [str(path) for path in outcome.pruned.removed],
     }
 
@@ -145,9 +153,14 @@ def _show(outcome: Outcome) -> None:
         print(labelled("removed", f"{plural(len(outcome.pruned.removed), 'older backup')}."))
     for path in outcome.pruned.before_restore:
         print(labelled("kept", f"{path.name} has the data from before a restore or a revision bump."))
+    if kept := outcome.pruned.with_lost_data:
+        print(labelled("kept", f"{plural(len(kept), 'older backup')} with data that the cluster may lack."))
     sys.stdout.flush()
     for warning in outcome.warnings:
         warn("warning", warning)
+    for problem in outcome.losses:
+        warn("warning", f"[{problem.code}] {problem.summary}")
+        warn("next", problem.remedy)
     if outcome.failures:
         warn("FAILED", *outcome.failures)
 

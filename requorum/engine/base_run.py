@@ -21,7 +21,7 @@ from requorum.audit.journal.file import Journal, utc_now
 from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor
-from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.etcd.bump import Bump
 from requorum.inventory import Inventory
@@ -174,6 +174,13 @@ class BaseRun(ABC):
     def acts(self) -> bool:
         """There is something to do, and nothing prevents it."""
         return (self.current_diagnosis.rollback or self.current_diagnosis).acts
+
+    @property
+    def gives_all_clear(self) -> bool:
+        """This recovery or plan is about to say that the cluster is healthy, and that there is nothing to do."""
+        diagnosis = self.current_diagnosis
+        is_healthy = diagnosis.verdict is Verdict.HEALTHY and diagnosis.may_continue and not self.acts
+        return is_healthy and self.mode in ("recovery", "plan")
 
     @property
     def backup_folder(self) -> Path:

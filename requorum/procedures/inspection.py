@@ -21,7 +21,7 @@ from requorum.facts.host import UnreachableHost
 from requorum.problems import Evidence, Problem
 from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
-from requorum.procedures.registry import Procedures
+from requorum.procedures.registry import Procedures, check_backups
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -51,6 +51,8 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
         if (state := platform.read_local(run)) is not None:
             run.local_state.put(state)
     run.adopt(decide(run, verdict, notes))
+    if run.gives_all_clear:
+        run.adopt(run.current_diagnosis.refused(check_backups(run)))
     if run.mode == "plan":
         run.make_model()
 

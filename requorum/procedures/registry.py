@@ -65,6 +65,14 @@ class Procedures:
             self.repairs, self.all, self.active, self.leading = [], (undelete,), (undelete,), undelete
 
 
+def check_backups(run: Run) -> list[Problem]:
+    """Return a problem if the cluster lacks data that its backups have."""
+    from requorum.procedures.backup.hosts import compare_with_backups  # An outage does not need it.
+
+    problems, _ = compare_with_backups(run)
+    return problems
+
+
 def means_of(run: Run) -> Means:
     names, histories = {kind.name for kind in REPAIRS if kind(run).may_begin}, HistoryRepair(run)
     return Means(names, CertificateRepair(run).renewed(), histories.compare if histories.may_begin else None)

@@ -11,6 +11,7 @@ from requorum.plugin.steps.step import action, note, note_each, postcondition, p
 from requorum.plugin.steps.waiting import wait_for, wait_until
 from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.backup.verification import read_saved_snapshot
+from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.changes.files import CHECKSUMS
 from requorum.statefulset.discarded import list_discarded_keys
 from requorum.statefulset.fixture import PodHost, StatefulSet
@@ -31,6 +32,7 @@ __all__ = [
     "StoppedVolumes",
     "Undelete",
     "action",
+    "compare_with_backups",
     "compare_with_snapshot",
     "inspect_newest_backup",
     "list_discarded_keys",
@@ -42,6 +44,7 @@ __all__ = [
     "record_backup",
     "require",
     "save_snapshot",
+    "skip",
     "step",
     "verify_certificates",
     "wait_for",

@@ -1,9 +1,9 @@
-"""Fill the directory of `requorum backup` from a StatefulSet."""
+"""Fill the directory of `requorum backup` from a StatefulSet, and compare the StatefulSet with its backups."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from datetime import datetime
 from pathlib import Path
 
@@ -12,9 +12,11 @@ from requorum.audit.journal.records import CommandRan
 from requorum.backups.format import JOURNAL, Backup, Manifest, SavedFile
 from requorum.backups.staging import Staging
 from requorum.diagnosis.preflight.capacity import CORRUPT
+from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.parsing.backup_names import SNAPSHOT
 from requorum.problems import Problem
+from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.procedures.backup.lineage import find_predecessors
 from requorum.procedures.backup.procedure import NoBackupError, require_local_room
 from requorum.remote import CommandEnded, RemoteError
@@ -23,12 +25,16 @@ from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
 from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.facts.lineage import Lineage
+from requorum.statefulset.facts.marker import LAST_RESTORE, PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.causes import advise_plan, find_pod_cause
 from requorum.statefulset.rules.login import check_asked
+from requorum.statefulset.run import StatefulSetRun
 
 
 class StatefulSetJob:
+    cluster: ServingCluster
+
     def __init__(self, inventory: StatefulSetInventory, staging: Staging, cleanup: ExitStack) -> None:
         self._inventory = inventory
         self._staging = staging
@@ -65,6 +71,7 @@ class StatefulSetJob:
                 self.warnings.append(f"{replica.name} does not serve.")
         if survey.has_alarm(CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
+        self.cluster = describe_cluster(survey, self._session, Path("reports", self._inventory.cluster))
         cluster_id = f"{survey.members.cluster_id:x}"
         replaced = Lineage.of(survey.workload).replaced_by(cluster_id)
         return Manifest(
@@ -101,3 +108,48 @@ def _find_objections(survey: Survey) -> list[Problem]:
         summary = "The pods serve different data, so it is unknown which has yours."
         return [Problem("backup-two-clusters", "", summary, advise_plan())]
     return []
+
+
+def compare_with_backups(run: StatefulSetRun) -> tuple[list[Problem], str]:
+    """Return a problem if the cluster has lost data that its backups have, and what could not be established."""
+    cluster = describe_cluster(run.survey, run.session, run.folder.parent) if run.survey.serving else None
+    return check_continuity(run.inventory, cluster, quick=run.mode != "checks")
+
+
+def describe_cluster(survey: Survey, session: Session, runs: Path) -> ServingCluster:
+    """Describe the serving cluster. `runs` is the directory with its reports."""
+    source = survey.histories[0][0]
+
+    def get(arguments: Sequence[str]) -> str:
+        return session.etcdctl(survey.workload, source.name).run("get", *arguments, seconds=30)
+
+    return ServingCluster(
+        cluster_id=survey.members.cluster_id,
+        member_ids=frozenset(member.id for member in survey.members.members),
+        revision=source.revision,
+        hosts=tuple(survey.replicas),
+        get=get,
+        restore=_find_rebuild(survey, runs),
+        status=source.status,
+    )
+
+
+def _find_rebuild(survey: Survey, runs: Path) -> RecordedRestore | None:
+    """Return the rebuild that has made the cluster's ID. Emptied pods bootstrap with another ID."""
+    cluster_id = f"{survey.members.cluster_id:x}"
+    request, _, result = survey.workload.annotations.get(LAST_RESTORE, "").rpartition(" as cluster ")
+    if result.partition(" ")[0] == cluster_id:
+        is_plain = request.startswith(PLAIN_RESTORE)
+        return RecordedRestore(snapshot=request.rpartition(" ")[2] if is_plain else "")
+    unfinished = survey.rebuild.restored if survey.rebuild else None
+    if cluster_id in (Lineage.of(survey.workload).cluster_id, unfinished and unfinished.cluster_id):
+        return RecordedRestore()
+
+    # Before there was a lineage, a salvage left no annotation. Its cluster token is named after its run.
+    with suppress(OSError):
+        for run in runs.iterdir():
+            token = f"requorum-{run.name}"
+            member_ids = [initial_member_id(member.peer_urls, token) for member in survey.members.members]
+            if initial_cluster_id(member_ids) == survey.members.cluster_id:
+                return RecordedRestore()
+    return None

@@ -20,6 +20,7 @@ from requorum.inventory.decisions import resolve_decisions
 from requorum.problems import Problem
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pod_files import survey_certificates
+from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.data.snapshot import choose_bump
 from requorum.statefulset.facts.settings import LOCAL_PEER_URL
 from requorum.statefulset.facts.survey import Replica, Survey
@@ -54,6 +55,9 @@ def examine_statefulset(run: StatefulSetRun) -> None:
     is_healthy = run.current_diagnosis.verdict is Verdict.HEALTHY
     if run.mode == "checks" or (run.mode == "preconditions" and is_healthy):
         run.certificates = survey_certificates(run.session.surveyor, run.survey)
+    if run.gives_all_clear:
+        losses, _ = compare_with_backups(run)
+        run.diagnosis = run.current_diagnosis.refused(losses)
     run.session.temporary.dismiss()
     diagnosis = run.current_diagnosis
     if not diagnosis.problems:

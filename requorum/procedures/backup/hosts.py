@@ -6,17 +6,27 @@ leaves nothing. After a power loss the next backup removes it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cache, partial
 from pathlib import PurePosixPath
-from shlex import quote
+from shlex import join, quote
 
+from requorum.client.transactions import read_failure
+from requorum.engine.run import Run
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import RESTORED_PATH, Restore
+from requorum.facts.shell import CTL
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import WORKSPACE_PREFIX
+from requorum.problems import Problem
+from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
+from requorum.procedures.backup.lineage import find_bumps
+from requorum.procedures.backup.rules import healthy_voters
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
 
@@ -45,6 +55,71 @@ def survey_hosts(
 
     found = list(pool.map(read, remotes))
     return [one for one in found if isinstance(one, HostFacts)], [one for one in found if isinstance(one, RemoteError)]
+
+
+def compare_with_backups(run: Run) -> tuple[list[Problem], str]:
+    """Return a problem if the cluster has lost data that its backups have, and what could not be established."""
+    reached = list(run.reached.values())
+    voters = [facts for facts in healthy_voters(reached) if facts.name in run.current_diagnosis.members]
+    cluster = describe_cluster(run.inventory, voters[0], reached, run.remotes) if voters else None
+    return check_continuity(run.inventory, cluster, quick=run.mode != "checks")
+
+
+def describe_cluster(
+    inventory: Inventory, voter: HostFacts, reached: Sequence[HostFacts], remotes: Mapping[str, Remote]
+) -> ServingCluster:
+    """Describe the cluster of a healthy voter, with the recoveries that the hosts have recorded."""
+    status = voter.api.status
+    cluster_id = status.cluster_id if status else 0
+    records = [facts.restored_by for facts in reached if facts.restored_by]
+    markers = [*records, *(facts.marker for facts in reached if facts.marker)]
+    restore = None
+    for marker in markers:
+        for recorded in (marker.restore, marker.bump):
+            if recorded and recorded.cluster_id == cluster_id:
+                restore = _describe_restore(recorded)
+    return ServingCluster(
+        cluster_id=cluster_id,
+        member_ids=frozenset(member.id for member in voter.members),
+        revision=status.revision if status else 0,
+        hosts=inventory.host_names,
+        get=partial(get_keys, remotes[voter.name]),
+        restore=restore,
+        bumps=find_bumps(markers, ()),
+        status=status,
+        find_last_recovery=cache(lambda: _find_last_recovery(reached, remotes, inventory.backup.directory)),
+    )
+
+
+def _describe_restore(restore: Restore) -> RecordedRestore:
+    replayed = restore.replayed
+    is_salvage = replayed is not None and not replayed.restore and not replayed.rescued
+    return RecordedRestore(
+        snapshot=restore.snapshot,
+        revision=max(restore.revision, restore.bump),
+        salvaged_up_to=restore.revision if is_salvage else 0,
+        before_repeating=f"It has been restored before, so first remove {RESTORED_PATH} on every host.",
+    )
+
+
+def get_keys(remote: Remote, arguments: Sequence[str]) -> str:
+    """Return the output of `etcdctl get` on a host, which is not recorded. Raises RemoteError."""
+    result = remote.run(f"#: read the first keys\n{CTL}PATIENCE=30s ctl get {join(arguments)}", seconds=60)
+    if result.exit != 0:
+        raise read_failure(remote.name, "the first keys", result.stderr.strip().rpartition("\n")[2])
+    return result.stdout
+
+
+def _find_last_recovery(reached: Iterable[HostFacts], remotes: Mapping[str, Remote], directory: PurePosixPath) -> str:
+    """The marker of a forced start is removed once the cluster is whole, but the recovery's backups stay."""
+    names = []
+    for facts in reached:
+        if facts.forced_by:
+            names.append(facts.forced_by.recovery)
+        with suppress(RemoteError):
+            listing = remotes[facts.name].run(harmless(f"ls -d {quote(str(directory))}/etcd-*"), seconds=20).stdout
+            names += re.findall(r"/etcd-(?:config|data-[\d.]+|snapshot-after)-(\d{8}T\d{6}Z)", listing)
+    return max(names, default="")
 
 
 _READY = "ready "

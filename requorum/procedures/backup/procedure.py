@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path, PurePosixPath
 from shlex import quote
@@ -19,6 +19,7 @@ from requorum.audit.journal.file import Journal
 from requorum.backups import format as backup_dir
 from requorum.backups.catalog import Pruned, open_backups, prune
 from requorum.backups.format import Backup, Manifest, SavedFile
+from requorum.backups.landmarks import read_landmarks
 from requorum.backups.staging import Staging
 from requorum.backups.stores.base import StoreError
 from requorum.changes import Change
@@ -40,7 +41,8 @@ from requorum.parsing.backup_names import SNAPSHOT, SUMS
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 from requorum.procedures.backup import rules as backup_source
-from requorum.procedures.backup.hosts import open_remotes, survey_hosts, workspace
+from requorum.procedures.backup.continuity import Continuity, ServingCluster, explain_loss, find_continuity
+from requorum.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
 from requorum.procedures.backup.lineage import find_bumps, find_predecessors
 from requorum.procedures.backup.verification import read_saved_snapshot, verify_v2
 from requorum.procedures.v2.operations import back_up_v2
@@ -68,6 +70,8 @@ class Outcome:
     warnings: list[str]
     failures: list[str]
     """What should have worked and did not. Older backups are then left alone."""
+    losses: list[Problem] = field(default_factory=list)
+    """The cluster lacks data that earlier backups have."""
     pruned: Pruned = field(default_factory=Pruned)
 
 
@@ -76,6 +80,8 @@ class Job(Protocol):
 
     warnings: list[str]
     failures: list[str]
+    cluster: ServingCluster
+    """Set by `run`."""
 
     def run(self, now: datetime, earlier: Sequence[Backup]) -> Manifest:
         """Survey, save and verify. Return the manifest. Raises NoBackupError."""
@@ -87,8 +93,11 @@ def take_backup(
     keep: int | None,
     recipients: tuple[str, ...] = (),
     make_job: Callable[..., Job] | None = None,
+    accepted: str = "",
 ) -> Outcome:
     """Add a verified backup to a store, encrypted if there are `recipients`, and then remove all but the newest `keep`.
+
+    `accepted` names a backup whose data the cluster is meant to lack.
 
     Raises NoBackupError, LockedError, and OSError, JournalError or LocalDiskFullError if a file cannot be written.
     """
@@ -98,14 +107,18 @@ def take_backup(
         earlier = store.backups(unread=unread)
         with store.begin() as new, closing(Staging(new, recipients)) as staging, ExitStack() as cleanup:
             job = (make_job or HostJob)(inventory, staging, cleanup)
-            outcome = Outcome(staging.publish(job.run(new.taken_at, earlier)), job.warnings, job.failures)
-        revision = outcome.backup.manifest.revision
-        is_restored = bool(earlier) and earlier[0].manifest.cluster_id in outcome.backup.manifest.predecessors
-        if earlier and not is_restored and (before := earlier[0].manifest.revision) > revision:
-            outcome.warnings.append(
-                f"The revision has gone back from {before} to {revision} since the last backup. "
-                "Unless the cluster was restored, it has lost data."
-            )
+            manifest = job.run(new.taken_at, earlier)
+            continuity = find_continuity(earlier, job.cluster)
+            if accepted in continuity.lacks:
+                continuity.accept_loss()
+            elif accepted:
+                job.warnings.append(f"--accept-loss-of has no effect, because no loss of {accepted} is reported.")
+            manifest = _with_continuity(manifest, continuity, earlier)
+            manifest = replace(manifest, landmarks=read_landmarks(staging.directory / SNAPSHOT))
+            outcome = Outcome(staging.publish(manifest), job.warnings, job.failures)
+        outcome.losses = explain_loss(continuity, earlier, job.cluster, inventory, location)
+        if continuity.uncompared:
+            outcome.warnings.append(continuity.describe_unknown())
         if keep is not None and not outcome.failures:
             try:
                 outcome.pruned = prune(store, outcome.backup, keep, unread)
@@ -123,6 +136,16 @@ def take_backup(
     return outcome
 
 
+def _with_continuity(manifest: Manifest, continuity: Continuity, earlier: Sequence[Backup]) -> Manifest:
+    given_up = continuity.given_up.union(*(backup.manifest.given_up for backup in earlier))
+    return replace(
+        manifest,
+        lacks=tuple(sorted(continuity.lacks)),
+        uncompared=continuity.uncompared,
+        given_up=tuple(backup.name for backup in earlier if backup.name in given_up),
+    )
+
+
 def require_local_room(staging: Staging, needed: int) -> None:
     """Raise NoBackupError unless the control node has room for this many bytes of data."""
     advice = "You can instead choose another directory with --to. `--keep` removes backups only afterwards."
@@ -135,6 +158,8 @@ def require_local_room(staging: Staging, needed: int) -> None:
 
 class HostJob:
     """The job for etcd on hosts."""
+
+    cluster: ServingCluster
 
     def __init__(self, inventory: Inventory, staging: Staging, cleanup: ExitStack) -> None:
         self._inventory, self._staging, self._part, self._cleanup = inventory, staging, staging.directory, cleanup
@@ -164,6 +189,7 @@ class HostJob:
         v2_keys, v2_error = self._save_v2(source) if with_v2 else (0 if source.enables_v2 else None, "")
         if has_alarm(source, CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
+        self.cluster = describe_cluster(self._inventory, source, reached, self._remotes)
         status = source.api.status
         cluster_id = f"{status.cluster_id:x}" if status else ""
         restores = [facts.restored_by for facts in reached if facts.restored_by]

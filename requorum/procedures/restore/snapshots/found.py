@@ -46,6 +46,8 @@ class FoundSnapshot:
     """Known only for a backup with a manifest."""
     consistent_index: int = 0
     is_encrypted: bool = False
+    is_after_loss: bool = False
+    """It is the backup of a cluster that had lost its data, so its revision does not make it newer."""
     state: State | None = field(default=None, compare=False, repr=False)
     """None if its records cannot be read during a search."""
 
@@ -100,8 +102,13 @@ def _histories(found: Sequence[FoundSnapshot]) -> list[list[FoundSnapshot]]:
         else:
             histories.append([one])
     for history in histories:
-        history.sort(key=lambda one: (-(one.revision or 0), not one.has_checksum, not one.cluster_id, one.age))
-    return sorted(histories, key=lambda history: max(one.age for one in history))
+        history.sort(key=_rank)
+    return sorted(histories, key=lambda history: (history[0].is_after_loss, max(one.age for one in history)))
+
+
+def _rank(snapshot: FoundSnapshot) -> tuple[float, ...]:
+    revision = snapshot.revision or 0
+    return snapshot.is_after_loss, -revision, not snapshot.has_checksum, not snapshot.cluster_id, snapshot.age
 
 
 def _has_same_ids(one: FoundSnapshot, other: FoundSnapshot) -> bool:
@@ -114,6 +121,7 @@ def find_rival(best: FoundSnapshot, found: Sequence[FoundSnapshot]) -> FoundSnap
     """Return the last written snapshot that has the IDs of `best`, but may be from a history that has replaced it."""
     others = [other for other in found if other is not best and other.revision and _has_same_ids(other, best)]
     others = [other for other in others if other.has_checksum or not best.has_checksum]
+    others = [other for other in others if best.is_after_loss or not other.is_after_loss]
     for number, other in enumerate(sorted(others, key=lambda other: other.age)):
         relation = Relation.UNKNOWN
         if best.state and other.state and number < _COMPARED:
@@ -182,4 +190,5 @@ def describe_snapshot(one: FoundSnapshot) -> str:
     details += [f"{'taken' if one.cluster_id else 'file modified'} {age(max(0, one.age))} ago", size(one.size)]
     details += [] if one.has_checksum else ["a copy without a checksum"]
     details += ["encrypted"] if one.is_encrypted else []
+    details += ["taken after the cluster had lost its data"] if one.is_after_loss else []
     return f"  {one.source} ({', '.join(details)})"

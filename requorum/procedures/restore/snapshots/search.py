@@ -172,6 +172,7 @@ def describe_backup(backup: Backup) -> FoundSnapshot:
         cluster_id=manifest.cluster_id,
         consistent_index=manifest.consistent_index,
         is_encrypted=manifest.is_encrypted,
+        is_after_loss=bool(manifest.lacks),
     )
 
 

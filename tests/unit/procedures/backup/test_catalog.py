@@ -195,6 +195,13 @@ def test_the_refusal_warns_of_a_backup_of_an_emptied_cluster(tmp_path: Path) -> 
     assert f"lower revision than {real.directory}" in "".join(suggested(tmp_path, FakeRemote()).advice)
 
 
+@pytest.mark.parametrize("cluster_id", ["c1", "c2"])
+def test_the_refusal_does_not_recommend_a_backup_from_after_a_loss(tmp_path: Path, cluster_id: str) -> None:
+    real = saved(tmp_path / "to", 2)
+    saved(tmp_path / "to", 1, cluster_id=cluster_id, revision=900, lacks=(real.name,))
+    assert re.findall(r"--restore (/\S+)", "".join(suggested(tmp_path, FakeRemote()).advice)) == [str(real.directory)]
+
+
 def test_the_refusal_says_where_nothing_was_found(tmp_path: Path) -> None:
     advice = "".join(suggested(tmp_path, FakeRemote()).advice)
     assert f"No snapshot was found in {tmp_path}/host" in advice

@@ -1,0 +1,61 @@
+"""Describe a snapshot's oldest keys, so that a cluster can be compared with a backup that is encrypted or remote.
+
+Invariant: if a cluster has a key that was created at or before a backup's revision, then the backup has that key with the
+same `create_revision`. That holds after any write, deletion and compaction, but not after the cluster has lost its data.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from pathlib import Path
+
+from requorum.backups.database_file import FileImage
+from requorum.backups.format import Landmarks
+from requorum.backups.key_store import SnapshotStore
+from requorum.etcd.storage.backend import user_key
+from requorum.etcd.storage.protobuf import as_varint, varint
+
+COUNT = 512
+"""About so many keys are described."""
+_CREATE_REVISION_TAG = b"\x10"
+
+
+def describe_key(key: bytes, create_revision: int) -> str:
+    """Return when a key was created, and one byte of its name's hash. That is too little to reveal the name."""
+    return f"{create_revision}:{hashlib.sha256(key).hexdigest()[:2]}"
+
+
+def read_landmarks(snapshot: Path) -> Landmarks:
+    """Describe the oldest keys of a snapshot, including deleted ones that it still has. Raises OSError and DataError."""
+    with snapshot.open("rb") as file:
+        store = SnapshotStore(FileImage(file))
+        up_to = store.db.revision
+        oldest: dict[str, int] = {}
+        for key, create_revision in _list_creations(store):
+            if create_revision > up_to:
+                continue
+            oldest[describe_key(key, create_revision)] = create_revision
+            if len(oldest) > 2 * COUNT:
+                up_to = _keep_oldest(oldest)
+    if len(oldest) > COUNT:
+        up_to = _keep_oldest(oldest)
+    return Landmarks(up_to, " ".join(sorted(oldest, key=oldest.__getitem__)))
+
+
+def _list_creations(store: SnapshotStore) -> Iterator[tuple[bytes, int]]:
+    """Yield each record's key and `create_revision`, which are its first two fields. A deletion has only the first."""
+    for _, _, record in store.records():
+        key = user_key(record)
+        after_key = 1 + len(as_varint(len(key))) + len(key)
+        if key and record[after_key : after_key + 1] == _CREATE_REVISION_TAG:
+            yield key, varint(record, after_key + 1)[0]
+
+
+def _keep_oldest(create_revisions: dict[str, int]) -> int:
+    """Remove all but the oldest keys, and return the revision up to which every key is left."""
+    up_to = sorted(create_revisions.values())[COUNT - 1]
+    for description, create_revision in list(create_revisions.items()):
+        if create_revision > up_to:
+            del create_revisions[description]
+    return up_to

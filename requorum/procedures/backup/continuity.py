@@ -1,0 +1,307 @@
+"""Decide whether a serving cluster has the data of its own backups. The rule is the same for every deployment.
+
+Invariant: a cluster that lacks the data of its newest backup has lost data, unless a recorded recovery explains that. Each
+later backup records the loss in its manifest. So the loss is reported until it is repaired or accepted, even after the
+revision has caught up and a compaction has removed the evidence.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from itertools import pairwise
+
+from requorum import invocation
+from requorum.audit.text import plural
+from requorum.backups.catalog import backups_location, open_backups
+from requorum.backups.comparison import Comparison, Get, Result, compare
+from requorum.backups.format import Backup, Manifest, PastBump
+from requorum.diagnosis.wording import command, lines
+from requorum.etcd.identity import initial_cluster_id
+from requorum.facts.state.api import Status
+from requorum.inventory import Inventory
+from requorum.parsing.backup_names import SNAPSHOT
+from requorum.parsing.location import Location
+from requorum.problems import REBUILD, Evidence, Problem
+
+
+@dataclass(frozen=True)
+class RecordedRestore:
+    """The restore, salvage or rebuild that has made the cluster's present ID."""
+
+    snapshot: str = ""
+    """The SHA-256 of the restored file, if it is known."""
+    revision: int = 0
+    """The revision at which the cluster began is at least this."""
+    salvaged_up_to: int = 0
+    """For a salvage of the members' own data, the revision up to which it has kept every write."""
+    before_repeating: str = ""
+    """What the operator has to do before the same snapshot can be restored again."""
+
+
+@dataclass(frozen=True)
+class ServingCluster:
+    """What a deployment supplies for the comparison."""
+
+    cluster_id: int
+    member_ids: frozenset[int]
+    revision: int
+    hosts: Collection[str]
+    get: Get
+    restore: RecordedRestore | None = None
+    bumps: Collection[PastBump] = ()
+    status: Status | None = None
+    find_last_recovery: Callable[[], str] = str
+    """Returns the name of the last recovery that may have forced a new cluster. It begins with its time."""
+
+    @property
+    def hex_id(self) -> str:
+        return f"{self.cluster_id:x}"
+
+
+@dataclass
+class Continuity:
+    """How a cluster relates to its backups, each of which is given by its name."""
+
+    lacks: dict[str, str] = field(default_factory=dict)
+    """The backups whose data the cluster has lost, each with the evidence."""
+    unknown: dict[str, Comparison] = field(default_factory=dict)
+    given_up: set[str] = field(default_factory=set)
+    """The backups with writes that a forced start has lost, or that the operator has given up."""
+
+    @property
+    def uncompared(self) -> tuple[str, ...]:
+        """The backups that the next comparison has to try again."""
+        return tuple(name for name, comparison in self.unknown.items() if comparison.result is Result.NOT_ASKED)
+
+    def accept_loss(self) -> None:
+        self.given_up.update(self.lacks)
+        self.lacks.clear()
+
+    def describe_unknown(self) -> str:
+        return lines(
+            *(
+                f"It is unknown whether the cluster has the data of {name}. {comparison.reason}"
+                for name, comparison in self.unknown.items()
+            )
+        )
+
+
+def check_continuity(
+    inventory: Inventory, cluster: ServingCluster | None, *, quick: bool = False
+) -> tuple[list[Problem], str]:
+    """Return a problem if the cluster has lost data that its backups have, and what could not be established.
+
+    Args:
+        cluster: None if no member has quorum.
+        quick: Do not wait long for a remote store.
+    """
+    location = backups_location(inventory.backup.to)
+    try:
+        store = open_backups(location, inventory.cluster, quick=quick)
+        backups = store.backups(limit=1)
+        if not backups:
+            return [], ""
+        if cluster is None:
+            return [], "No member has quorum, so the cluster was not compared with its backups."
+        if _needs_older_backups(backups[0].manifest, cluster):
+            backups = store.backups()
+    except OSError as error:
+        return [], f"{location} cannot be listed, so the cluster was not compared with its backups: {error.strerror}."
+    continuity = find_continuity(backups, cluster)
+    return explain_loss(continuity, backups, cluster, inventory, location), continuity.describe_unknown()
+
+
+def _needs_older_backups(newest: Manifest, cluster: ServingCluster) -> bool:
+    return bool(newest.landmarks is None or newest.lacks or newest.uncompared or newest.cluster_id != cluster.hex_id)
+
+
+def find_continuity(backups: Sequence[Backup], cluster: ServingCluster) -> Continuity:
+    """Compare a cluster with the backups that have its name. They are given with the newest first."""
+    return _Judge(backups, cluster).judge()
+
+
+class _Judge:
+    def __init__(self, backups: Sequence[Backup], cluster: ServingCluster) -> None:
+        self._cluster = cluster
+        self._backups = _without_namesakes(backups, cluster)
+        self._by_name = {backup.name: backup for backup in backups}
+        self._compare = cache(lambda name: compare(self._by_name[name], cluster.get))
+        self._continuity = Continuity()
+        # Emptied hosts that have the restore's token bootstrap with its ID, but not at its revision.
+        self._restore = cluster.restore if cluster.restore and cluster.revision >= cluster.restore.revision else None
+
+    def judge(self) -> Continuity:
+        references = _choose_references(self._backups)
+        for backup in references:
+            manifest = backup.manifest
+            if manifest.lacks:
+                self._judge_recorded_loss(backup)
+            elif not any(self._is_return_to(older, backup) for older in references):
+                self._judge(backup)
+            for name in self._by_name.keys() & manifest.uncompared:
+                self._judge(self._by_name[name])
+        if references and self._is_restored_since(references[0]):
+            self._judge_restored_backup()
+        return self._continuity
+
+    def _judge(self, backup: Backup) -> None:
+        manifest = backup.manifest
+        if not manifest.keys or self._is_bumped_since(backup):
+            return
+        is_restored = self._is_restored_since(backup)
+        if is_restored and self._restore and self._restore.salvaged_up_to < manifest.revision:
+            return
+        comparison = self._compare(backup.name)
+        if comparison.result is Result.NO_EVIDENCE and not is_restored and (sign := self._find_new_start(manifest)):
+            comparison = Comparison(Result.LACKS, f"{sign}, and nothing shows that it was restored.")
+        if comparison.result is Result.LACKS and self._is_forced_since(backup):
+            self._continuity.given_up.add(backup.name)
+        elif comparison.result is Result.LACKS:
+            self._continuity.lacks[backup.name] = comparison.reason
+        elif comparison.result is not Result.AGREES and not is_restored:
+            self._continuity.unknown[backup.name] = comparison
+
+    def _find_new_start(self, manifest: Manifest) -> str:
+        """Return what shows that the cluster has another Raft log than a backup; empty if nothing does."""
+        if manifest.cluster_id != self._cluster.hex_id:
+            return f"The cluster's ID has changed from {manifest.cluster_id} to {self._cluster.hex_id}"
+        status = self._cluster.status
+        # A status without a higher revision may have been read before the backup was taken.
+        if status and status.revision > manifest.revision and status.raft_index < manifest.consistent_index:
+            return f"The cluster's Raft index has gone back from {manifest.consistent_index} to {status.raft_index}"
+        return ""
+
+    def _judge_recorded_loss(self, later: Backup) -> None:
+        """Report the loss that a backup has recorded, unless the cluster has got other data since."""
+        is_restored = self._is_restored_since(later)
+        continues_later = self._agrees(later.name)
+        if is_restored and not continues_later:  # A salvage of the emptied cluster would repair nothing.
+            return
+        for name in later.manifest.lacks:
+            has_other_data = is_restored or not continues_later
+            if not (has_other_data and self._agrees(name)):
+                self._continuity.lacks[name] = f"The loss was known when {later.name} was taken."
+
+    def _judge_restored_backup(self) -> None:
+        """A restore explains why later data is missing, but not why the restored data is."""
+        for backup in self._backups:
+            if self._restore and backup.manifest.contents[SNAPSHOT].sha256 == self._restore.snapshot:
+                comparison = self._compare(backup.name)
+                if comparison.result is Result.LACKS:
+                    self._continuity.lacks[backup.name] = comparison.reason
+                return
+
+    def _agrees(self, name: str) -> bool:
+        return name in self._by_name and self._compare(name).result is Result.AGREES
+
+    def _is_return_to(self, older: Backup, newer: Backup) -> bool:
+        """Return whether the cluster has got an older backup's data back, and the newer one is of an emptied cluster."""
+        has_more = older.name < newer.name and older.manifest.revision >= newer.manifest.revision
+        return has_more and self._agrees(older.name)
+
+    def _is_restored_since(self, backup: Backup) -> bool:
+        return self._restore is not None and backup.manifest.cluster_id != self._cluster.hex_id
+
+    def _is_bumped_since(self, backup: Backup) -> bool:
+        manifest = backup.manifest
+        for bump in {*self._cluster.bumps, *self._backups[0].manifest.bumps}:
+            is_own = bump.cluster_id == manifest.cluster_id == self._cluster.hex_id
+            if is_own and manifest.revision < bump.revision + bump.amount <= self._cluster.revision:
+                return True
+        return False
+
+    def _is_forced_since(self, backup: Backup) -> bool:
+        """A forced start keeps the cluster's ID and one member. A bootstrap brings the first members back."""
+        cluster = self._cluster
+        manifest = backup.manifest
+        is_bootstrapped = initial_cluster_id(cluster.member_ids) == cluster.cluster_id
+        remaining = cluster.member_ids & {int(member_id, 16) for member_id in manifest.member_ids}
+        if manifest.cluster_id != cluster.hex_id or is_bootstrapped or len(remaining) > 1:
+            return False
+        return cluster.find_last_recovery() >= manifest.stamp
+
+
+def _without_namesakes(backups: Sequence[Backup], cluster: ServingCluster) -> Sequence[Backup]:
+    """Leave out the backups of another cluster on other hosts, if this one has backups of its own."""
+    if not any(backup.manifest.cluster_id == cluster.hex_id for backup in backups):
+        return backups
+    return [
+        backup
+        for backup in backups
+        if backup.manifest.cluster_id == cluster.hex_id or backup.manifest.host in cluster.hosts
+    ]
+
+
+def _choose_references(backups: Sequence[Backup]) -> list[Backup]:
+    """Return the newest backup, and those after which an earlier release may have backed up an emptied cluster."""
+    references = list(backups[:1])
+    for newer, older in pairwise(backups):
+        if newer.manifest.landmarks or older.manifest.cluster_id in newer.manifest.predecessors:
+            break
+        if older.manifest.landmarks or not _may_continue(older.manifest, newer.manifest):
+            references.append(older)
+    return references
+
+
+def _may_continue(older: Manifest, newer: Manifest) -> bool:
+    """Return whether one Raft log can have led from one backup to the other. An entry adds at most one revision."""
+    revisions = newer.revision - older.revision
+    if older.cluster_id != newer.cluster_id or revisions < 0:
+        return False
+    if not older.consistent_index or not newer.consistent_index:
+        return True
+    return newer.consistent_index - older.consistent_index >= revisions
+
+
+def explain_loss(
+    continuity: Continuity, backups: Sequence[Backup], cluster: ServingCluster, inventory: Inventory, location: Location
+) -> list[Problem]:
+    """Return the problem that the cluster lacks data, if it does. `location` contains the backups."""
+    if not continuity.lacks:
+        return []
+    stored = [backup for backup in backups if backup.name in continuity.lacks]
+    best = max(stored, key=lambda backup: backup.manifest.revision, default=None)
+    if best:
+        name = best.name
+        contents = f"{plural(best.manifest.keys, 'key')} at revision {best.manifest.revision}"
+        subject = f"{best.location}, which has {contents}"
+        advice = _advise_restore(best, cluster.restore)
+    else:
+        name = max(continuity.lacks)
+        subject = f"{name}, which is no longer in {location}"
+        advice = lines(
+            "Find a copy of that backup. Then restore it, which replaces everything that was written since the loss:",
+            command(invocation.command("recovery", restore="BACKUP", adding=REBUILD)),
+        )
+    others = sorted(continuity.lacks.keys() - {name})
+    summary = lines(
+        f"The cluster lacks the data of its backup {subject}.",
+        continuity.lacks[name],
+        f"It also lacks the data of {', '.join(others)}." if others else "",
+    )
+    words = ["backup", "-i", str(inventory.path), "--accept-loss-of", name]
+    if location != backups_location(inventory.backup.to):
+        words += ["--to", str(location)]
+    remedy = lines(
+        advice,
+        "If the data was removed on purpose, record that instead. The old backup is kept:",
+        command(invocation.subcommand(shlex.join(words))),
+    )
+    return [Problem("backup-data-lost", "", summary, remedy, evidence=Evidence.MISSING_DATA)]
+
+
+def _advise_restore(backup: Backup, earlier: RecordedRestore | None) -> str:
+    manifest = backup.manifest
+    is_repeated = earlier is not None and earlier.snapshot == manifest.contents[SNAPSHOT].sha256
+    restore = invocation.command(
+        "recovery", restore=str(backup.location), adding=REBUILD, needs_key=manifest.is_encrypted
+    )
+    return lines(
+        "Keep that backup, because it may be the only copy of the data.",
+        earlier.before_repeating if earlier and is_repeated else "",
+        "A restore replaces everything that was written since the loss, and moves it aside. To restore, run:",
+        command(restore),
+    )

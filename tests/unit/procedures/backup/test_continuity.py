@@ -1,0 +1,226 @@
+"""A cluster that lacks the data of its backups: the rule, its record in later backups, and `--keep`."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from requorum.backups.format import Backup, Landmarks, Manifest, PastBump, SavedFile, list_backups
+from requorum.backups.landmarks import describe_key
+from requorum.backups.staging import Staging
+from requorum.etcd.identity import initial_cluster_id
+from requorum.procedures.backup import procedure
+from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
+from requorum.remote import RemoteError
+from tests.unit.builders import healthy
+from tests.unit.procedures.backup.test_catalog import inventory, saved
+
+MEMBERS = frozenset({1, 2, 3})
+CLUSTER_ID = initial_cluster_id(MEMBERS)
+
+
+@dataclass(frozen=True)
+class Etcd:
+    """A store whose keys are never deleted. `tests/tail/test_continuity.py` asks real etcd."""
+
+    created: dict[bytes, int]
+    revision: int
+    compacted: int = 0
+    error: str = ""
+    facts: dict[str, Any] = field(default_factory=dict)
+
+    def get(self, arguments: Sequence[str]) -> str:
+        revision = int(arguments[2].removeprefix("--rev=")) or self.revision
+        if error := self.error or ("required revision has been compacted" if revision < self.compacted else ""):
+            raise RemoteError("a", expected="keys", found=error, advice="")
+        keys = [
+            {"key": base64.b64encode(key).decode(), "create_revision": created, "mod_revision": created, "version": 1}
+            for key, created in self.created.items()
+            if created <= revision
+        ]
+        return json.dumps({"header": {"revision": self.revision}, "kvs": keys, "count": len(keys)})
+
+    @property
+    def cluster(self) -> ServingCluster:
+        return replace(ServingCluster(CLUSTER_ID, MEMBERS, self.revision, ["a"], self.get), **self.facts)
+
+    @property
+    def landmarks(self) -> Landmarks:
+        return Landmarks(self.revision, " ".join(describe_key(*key) for key in self.created.items()))
+
+    def having(self, **facts: Any) -> Etcd:
+        return replace(self, facts=facts)
+
+
+GOOD = Etcd({b"a": 2, b"b": 3, b"c": 25}, 25)
+BEHIND = Etcd({b"a": 2, b"b": 3}, 20)
+EMPTIED = Etcd({b"session": 2}, 2)
+CAUGHT_UP = Etcd({b"session": 2}, 42, compacted=40)
+NO_EVIDENCE = Etcd({b"later": 41}, 42, compacted=42)
+
+
+@dataclass
+class Site:
+    folder: Path
+    monkeypatch: pytest.MonkeyPatch
+    hours: int = 99
+
+    def store(self, etcd: Etcd, **fields: Any) -> Backup:
+        """Publish a backup that records no loss."""
+        self.hours -= 1
+        usual = {"cluster_id": etcd.cluster.hex_id, "revision": etcd.revision, "keys": len(etcd.created)}
+        usual |= {"landmarks": etcd.landmarks, "consistent_index": etcd.revision + 9, "member_ids": ("1", "2", "3")}
+        return saved(self.folder, self.hours, **{**usual, **fields})
+
+    def back_up(self, etcd: Etcd, accepted: str = "") -> procedure.Outcome:
+        """Run `backup --keep 1`."""
+        self.hours -= 1
+        taken_at = datetime.fromtimestamp(int(datetime.now().timestamp()) - 3600 * self.hours, timezone.utc)
+
+        class Job:
+            def __init__(self, _inventory: object, staging: Staging, _cleanup: object) -> None:
+                self.path = staging.directory / "snapshot.db"
+                self.cluster = etcd.cluster
+                self.warnings: list[str] = []
+                self.failures: list[str] = []
+
+            def run(self, _now: datetime, _earlier: object) -> Manifest:
+                self.path.write_text(repr(etcd))
+                files = {self.path.name: SavedFile.of(self.path)}
+                return Manifest("prod", self.cluster.hex_id, taken_at, "a", "", etcd.revision, len(etcd.created), files)
+
+        self.monkeypatch.setattr(procedure, "read_landmarks", lambda _: etcd.landmarks)
+        return procedure.take_backup(inventory(to=self.folder), self.folder, 1, (), Job, accepted)
+
+    def check(self, etcd: Etcd) -> str:
+        problems, unknown = check_continuity(inventory(to=self.folder), etcd.cluster)
+        return "".join(f"[{problem.code}] {problem}" for problem in problems) or unknown
+
+    def advises(self, etcd: Etcd, backup: Backup) -> bool:
+        return f"--restore {backup.location} --accept-loss" in self.check(etcd)
+
+
+@pytest.fixture
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
+    return Site(tmp_path / "backups", monkeypatch)
+
+
+@pytest.mark.parametrize("lost", [EMPTIED, BEHIND, CAUGHT_UP, NO_EVIDENCE.having(cluster_id=7)])
+def test_a_loss_is_reported_with_a_restore(site: Site, lost: Etcd) -> None:
+    good = site.store(GOOD)
+    assert site.check(GOOD) == ""
+    assert site.advises(lost, good)
+
+
+@pytest.mark.parametrize(("revision", "is_lost"), [(42, True), (25, False)])
+def test_a_lower_raft_index_is_evidence_unless_it_was_read_earlier(site: Site, revision: int, is_lost: bool) -> None:
+    good = site.store(GOOD, consistent_index=900)
+    status = replace(healthy(0).api.status, revision=revision, raft_index=50)
+    assert site.advises(NO_EVIDENCE.having(status=status), good) == is_lost
+
+
+def test_a_loss_is_reported_without_any_backup_setting(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.store(GOOD)
+    monkeypatch.chdir(site.folder.parent)
+    assert [problem.code for problem in check_continuity(inventory(), EMPTIED.cluster)[0]] == ["backup-data-lost"]
+
+
+@pytest.mark.parametrize("etcd", [NO_EVIDENCE, replace(GOOD, error="permission denied")])
+def test_what_cannot_be_compared_is_unknown(site: Site, etcd: Etcd) -> None:
+    site.store(GOOD)
+    assert site.check(etcd).startswith("It is unknown")
+
+
+def test_later_backups_keep_the_alarm_and_the_good_copies(site: Site) -> None:
+    older, good = site.store(BEHIND), site.store(GOOD)
+    for etcd in (EMPTIED, CAUGHT_UP, NO_EVIDENCE):
+        outcome = site.back_up(etcd)
+        assert (outcome.warnings, len(outcome.losses)) == ([], 1)
+        assert list_backups(site.folder, "prod") == [outcome.backup, good, older]
+        assert site.advises(etcd, good)
+    good.directory.rename(site.folder / "safe")
+    assert "no longer in" in site.check(NO_EVIDENCE)
+
+
+def test_a_failed_comparison_is_made_up_for(site: Site) -> None:
+    good = site.store(GOOD)
+    assert site.back_up(replace(CAUGHT_UP, error="timeout")).pruned.removed == []
+    assert site.advises(CAUGHT_UP, good)
+
+
+def test_an_accepted_loss_ends_the_alarm_and_keeps_the_backup(site: Site) -> None:
+    good = site.store(GOOD)
+    assert site.back_up(EMPTIED, accepted="prod-20200101T000000Z").losses
+    assert not site.back_up(EMPTIED, accepted=good.name).losses
+    assert site.check(CAUGHT_UP) == ""
+    newest = site.back_up(CAUGHT_UP).backup
+    assert list_backups(site.folder, "prod") == [newest, good]
+    assert site.back_up(EMPTIED, accepted=good.name).losses, "the option must not hide the next loss"
+
+
+def test_only_other_data_ends_a_recorded_loss(site: Site) -> None:
+    site.store(GOOD)
+    site.back_up(CAUGHT_UP)
+    restored = {"cluster_id": 7, "restore": RecordedRestore()}
+    assert [site.check(etcd) for etcd in (GOOD, GOOD.having(**restored), BEHIND.having(**restored))] == [""] * 3
+    assert "backup-data-lost" in site.check(CAUGHT_UP.having(**restored))
+
+
+@pytest.mark.parametrize("later", [[EMPTIED], [EMPTIED, CAUGHT_UP], [CAUGHT_UP.having(cluster_id=7)]])
+def test_a_loss_is_found_among_the_backups_of_an_earlier_release(site: Site, later: list[Etcd]) -> None:
+    good = site.store(GOOD, landmarks=None)
+    for etcd in later:
+        site.store(etcd, landmarks=None)
+    assert site.advises(replace(later[-1], compacted=0), good)
+
+
+@pytest.mark.parametrize(
+    ("etcd", "is_explained"),
+    [
+        (BEHIND.having(cluster_id=7, restore=RecordedRestore(revision=20)), True),
+        (EMPTIED.having(cluster_id=7, restore=RecordedRestore(revision=20)), False),
+        (CAUGHT_UP.having(cluster_id=7, restore=RecordedRestore(revision=25, salvaged_up_to=25)), False),
+        (EMPTIED.having(restore=RecordedRestore()), False),
+        (replace(CAUGHT_UP, revision=1020).having(bumps=[PastBump(f"{CLUSTER_ID:x}", 20, 1000)]), True),
+        (CAUGHT_UP.having(bumps=[PastBump(f"{CLUSTER_ID:x}", 20, 1000)]), False),
+        (BEHIND.having(member_ids=frozenset({1, 8, 9}), find_last_recovery=lambda: "9"), True),
+        (BEHIND.having(member_ids=frozenset({1, 8, 9}), find_last_recovery=lambda: "1"), False),
+        (BEHIND.having(member_ids=frozenset({1, 2, 9}), find_last_recovery=lambda: "9"), False),
+        (EMPTIED.having(find_last_recovery=lambda: "9"), False),
+    ],
+    ids=[
+        "restore",
+        "emptied after a restore",
+        "emptied after a salvage",
+        "restore before the backup",
+        "bump",
+        "emptied after a bump",
+        "forced start",
+        "recovery before the backup",
+        "one replacement",
+        "emptied after a forced start",
+    ],
+)
+def test_a_record_explains_only_its_own_loss(site: Site, etcd: Etcd, is_explained: bool) -> None:
+    site.store(GOOD)
+    assert (site.check(etcd) == "") == is_explained
+
+
+def test_a_restore_does_not_explain_the_loss_of_its_own_snapshot(site: Site) -> None:
+    good = site.store(GOOD)
+    restore = RecordedRestore(good.manifest.contents["snapshot.db"].sha256, 25, before_repeating="Remove the record.")
+    assert site.check(GOOD.having(cluster_id=7, restore=restore)) == ""
+    assert "Remove the record." in site.check(CAUGHT_UP.having(cluster_id=7, restore=restore))
+
+
+def test_a_cluster_on_other_hosts_may_share_the_name(site: Site) -> None:
+    site.store(GOOD)
+    site.store(CAUGHT_UP.having(cluster_id=7), host="z")
+    assert site.check(GOOD) == ""
