@@ -10,7 +10,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
-from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, location_argument, warn
+from requorum.cli.cluster import FAILED, REFUSED, count_of, destination_argument, load_cluster, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
@@ -46,7 +46,7 @@ def add_arguments(parser: Parser) -> None:
     add(
         "--to",
         metavar="DIR",
-        type=location_argument,
+        type=destination_argument,
         help="a directory or s3://BUCKET/PREFIX (default: backup.to, or ./backups)",
     )
     add(
@@ -72,6 +72,9 @@ def run(args: argparse.Namespace) -> int:
     if inventory is None:
         return USAGE_ERROR
     args.document["cluster"] = inventory.cluster
+    if inventory.backup.to_fault and not args.to:
+        reason = f"`backup.to` in {inventory.path} names no place for backups."
+        return _give_up(args.document, USAGE_ERROR, [reason], [inventory.backup.to_fault])
     umask = os.umask(0o077)
     try:
         return _back_up(inventory, args, args.document)
