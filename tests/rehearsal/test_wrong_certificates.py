@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -111,6 +112,38 @@ def test_all_expired_after_a_restart_is_aborted_and_then_repaired(lab3: Lab) -> 
     assert on_all(lab3, files) == before
     assert_repaired(run(lab3), "restartable")
     assert_cluster_complete(lab3, writes)
+
+
+def test_members_that_still_use_the_old_ca_are_restarted(lab3: Lab, tmp_path: Path) -> None:
+    """Only the peers get a new CA, so the two members that were not restarted keep serving."""
+    writes = written(lab3, 20)
+    for host in ALL:
+        lab3.run(
+            host, "cd /etc/etcd && cp -a ca.crt peer-ca.crt && cp -a peer.crt member.crt && cp -a peer.key member.key"
+        )
+        lab3.run(
+            host,
+            r"sed -i -E '/^ETCD_PEER_/{s,/ca\.crt,/peer-ca.crt,; s,/peer\.(crt|key),/member.\1,}' /etc/etcd/etcd.conf",
+        )
+        lab3.run(host, "systemctl restart etcd")
+    lab3.wait_healthy()
+    make_ca = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=new -keyout ca.key -out ca.crt"
+    subprocess.run(make_ca.split(), cwd=tmp_path, check=True, capture_output=True)
+    for host in ALL:
+        lab3.run(host, "cd /etc/etcd && cp -a peer.crt kept.crt")
+        reissue_certificates(lab3, host, ["peer"], ca=tmp_path)
+        reissue_certificates(lab3, host, ["server"])  # Requorum now logs in with it, so it must not be only a server's.
+        lab3.run(host, "cd /etc/etcd && mv peer.crt member.crt && mv kept.crt peer.crt")
+        lab3.run(host, "cat > /etc/etcd/peer-ca.crt", stdin=(tmp_path / "ca.crt").read_text())
+    assert "[certificate-not-loaded]" in run(lab3, "checks/").output
+    lab3.run("etcd-2", "systemctl restart --no-block etcd")
+
+    killed = sabotaged(lab3, {"step": "test_restart_with_certificates", "change": "Start", "how": "after"})
+    assert killed.returncode == -9, killed.stdout
+    done = run(lab3)
+    assert (done.exit, "repaired Restart members" in done.flat) == (0, True), done.output
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
 
 
 def test_lost_quorum_is_resumed(lab3: Lab) -> None:

@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from requorum.diagnosis.preflight.running import check_files_loaded
 from requorum.diagnosis.preflight.start_failures import check_certificates, check_peer_urls
 from requorum.diagnosis.wording import lines
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.activity import State
 from requorum.facts.network.peers import Link, Outcome, format_table
+from requorum.facts.pki.certificates import trust_mismatch
 from requorum.problems import Problem
 
 
@@ -50,6 +52,14 @@ def _explain(link: Link, source: HostFacts, target: HostFacts) -> list[Problem]:
     """Return the faults of a link's ends that lead to its outcome. That includes certificates which a run would renew."""
     if link.outcome in (Outcome.UNRESOLVED, Outcome.UNREACHABLE):
         return []
-    ends = (source, target) if link.outcome is Outcome.REJECTED else ()
-    as_they_are = (replace(facts, certificates=replace(facts.certificates, renewed=())) for facts in ends)
-    return [*(problem for facts in as_they_are for problem in check_certificates(facts)), *check_peer_urls(target)]
+    problems = []
+    if link.outcome is Outcome.REJECTED:
+        for facts in (source, target):
+            as_it_is = replace(facts, certificates=replace(facts.certificates, renewed=()))
+            problems += check_certificates(as_it_is)
+        if not problems:
+            # Both directions fail, and have to give the same problems.
+            first, second = sorted((source, target), key=lambda facts: facts.name)
+            problems += trust_mismatch(first.certificates, first.name, second.certificates, second.name)
+            problems += check_files_loaded(target)
+    return [*problems, *check_peer_urls(target)]

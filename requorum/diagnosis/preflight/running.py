@@ -8,8 +8,10 @@ from __future__ import annotations
 import ipaddress
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from urllib.parse import urlsplit
 
+from requorum import invocation
 from requorum.diagnosis.ending import definition_of
 from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.wording import command, lines, names_of
@@ -52,10 +54,35 @@ def check_process(facts: HostFacts, *, may_restart: bool) -> list[Problem]:
     restart = _RESTART if may_restart and _is_restart_safe(facts) else _NO_RESTART
     if running.is_at_file_limit:
         return [_file_limit_problem(facts, running, restart)]
+    if outdated := check_files_loaded(facts):
+        return outdated
     is_listening = bool(facts.conf.client_ports & facts.machine.ports) and not facts.hung_process
     if is_in_quorum(facts) or (is_listening and running.is_client_port_closed):
         return [_client_url_problem(facts, running)]
     return [] if running.has_quorum else _check_proxy(facts, running, restart)
+
+
+def find_outdated_kinds(facts: HostFacts) -> tuple[str, ...]:
+    """Return the kinds of certificates that etcd has not loaded. If the files have a fault, that explains their rejection."""
+    as_they_are = replace(facts.certificates, renewed=())
+    if not as_they_are.rejected or as_they_are.problems(facts.conf, facts.machine.time):
+        return ()
+    return as_they_are.rejected
+
+
+def check_files_loaded(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd's process uses older TLS files than the host has."""
+    if not find_outdated_kinds(facts):
+        return []
+    summary = (
+        "etcd's TLS files have changed since it started, and the process still uses an older CA or certificate. "
+        "A connection with the present files is rejected. The data is intact."
+    )
+    remedy = lines(
+        "Give every member valid certificates from a CA that all of them trust, or put the old files back.",
+        f"{invocation.name('recovery')} offers the restarts once the files agree and nothing else makes a restart unsafe.",
+    )
+    return [Problem("certificate-not-loaded", facts.name, summary, remedy)]
 
 
 def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may_restart: bool) -> Problem:
@@ -239,12 +266,17 @@ def _find_changed_settings(facts: HostFacts) -> list[str]:
 
 
 def _is_restart_safe(facts: HostFacts) -> bool:
-    """Return whether etcd would come back as the same member, with the same data."""
+    return facts.data is not None and would_restart_unchanged(facts)
+
+
+def would_restart_unchanged(facts: HostFacts) -> bool:
+    """Return whether etcd would come back as the same member, with the same data. A healthy member's data is not read."""
     if facts.forced or facts.unit.forced or facts.unit.forces or facts.unit.fenced or facts.unit.masked:
         return False
     if any(process.only_open or not process.uses_data_of(facts.conf) for process in facts.processes):
         return False
-    if facts.data is None or (facts.data.error and not facts.data.busy) or facts.data.crash or facts.move:
+    data = facts.data
+    if facts.move or (data and (data.crash or (data.error and not data.busy))):
         return False
     advisor = facts.advisor
     return not (down_reasons(facts) or advisor.restart_obstacles(facts) or advisor.stray_processes(facts))

@@ -48,6 +48,7 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             "etcd_data_dir": conf.data_dir,
             "etcd_wal_dir": conf.wal_dir,
             "etcd_client_urls": ",".join(conf.local_client_urls),
+            "etcd_peer_url": next((url for url in conf.peer_urls if url.startswith("https:")), ""),
             "etcd_published": "|".join(f"{port:04X}" for port in sorted(published)),  # as in /proc/net/tcp
             "etcd_hosts": " ".join(map("=".join, conf.query_hosts)),
             "etcd_inner_data_dir": conf.file_for_etcd("data-dir") if conf.is_unpublished else "",

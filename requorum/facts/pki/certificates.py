@@ -21,7 +21,10 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
 from requorum.facts.deployment.preamble import TLS_FILES, variable_of
 from requorum.facts.deployment.runtime import FIND
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.network import peers
 from requorum.facts.pki.ca import certificates_of, is_valid, public_pem
+from requorum.facts.shell import CTL
 from requorum.problems import Problem
 
 _VARIABLES = {variable_of(setting).upper(): setting for setting in TLS_FILES}
@@ -38,6 +41,7 @@ RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *Renewing expired cer
 NOT_YET_VALID = "certificate-not-yet-valid"
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
 _NAME_CLIENT_CERTIFICATE = "Name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
+_REJECTED = "rejected="
 _USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
 
 
@@ -82,6 +86,9 @@ PAIRS: dict[str, Pair] = {
     ),
 }  # fmt: skip
 
+LOADED = f"{CTL}{IS_RUNNING}load_ask() {{\n{peers.ASK}}}\n{bundle.shell_script('facts/pki/loaded.sh')}"
+"""Shell: prints the kinds whose files the running etcd has not loaded."""
+
 COMMAND = (
     "#: the certificates\n"
     + FIND
@@ -118,6 +125,7 @@ for variable in $variables; do
 done
 [ -z "$etcd_client_cert" ] || echo etcd.auth
 """
+    + LOADED
 )
 
 
@@ -148,6 +156,8 @@ class Certificates:
     """Requorum queries the member with the certificate in `etcd.auth` instead of one of these."""
     renewed: tuple[str, ...] = ()
     """The kinds that a repair is going to replace. They count as correct. The survey itself never sets this."""
+    rejected: tuple[str, ...] = ()
+    """The kinds whose files have changed since etcd started, and with which a TLS connection to it fails."""
 
     def file(self, setting: str) -> CertificateFile | None:
         return next((f for f in self.files if f.setting == setting), None)
@@ -447,7 +457,10 @@ def is_address(host: str) -> bool:
 def parse(output: str) -> Certificates:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     files, lines = [], output.splitlines()
-    for line in (line for line in lines if line != "etcd.auth"):
+    rejected = tuple(kind for kind in PAIRS if f"{_REJECTED}{kind}" in lines)
+    for line in lines:
+        if line == "etcd.auth" or line.startswith(_REJECTED):
+            continue
         fields = line.split(" ")
         if len(fields) != 4 or fields[0] not in _VARIABLES or not re.fullmatch("yes|no(,.+)?|missing|open", fields[1]):
             raise ValueError(
@@ -471,9 +484,9 @@ def parse(output: str) -> Certificates:
             closed_directory=closed_directory,
         )
         files.append(file)
-    return Certificates(tuple(files), "etcd.auth" in lines)
+    return Certificates(tuple(files), "etcd.auth" in lines, rejected=rejected)
 
 
 def recorded(output: str) -> str:
     """Return what may be recorded of the output of `COMMAND`: each file's variable, access and path."""
-    return "".join(f"{line.rpartition(' ')[0]}\n" for line in output.splitlines())
+    return "".join(f"{line.rpartition(' ')[0] or line}\n" for line in output.splitlines())

@@ -1,5 +1,7 @@
 """The repair that replaces expired or wrong certificates, if a CA that the members trust can sign new ones.
 
+It also restarts the members whose files are right, but whose processes still use older ones.
+
 Invariant: a member that is running is not stopped, replaced or forced because it cannot be queried. Its connections
 outlive its certificates, so it may be serving in a quorum.
 """
@@ -10,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal, begun_kinds, configured_kinds
+from requorum.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
@@ -27,13 +30,14 @@ from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_
 
 _WRITING = "writing-but-not-responding"
 _FAULTY_PEER = "faulty peer certificate"
+_ONLY_RESTARTS = "only restarts"
+"""The key in the marker's details that says that the repair issues nothing."""
 
 
 class CertificateRepair(Repair):
     """Issues the certificates. The steps that start members, or those of a recovery, do the rest."""
 
     name = REPAIR
-    title = "Replace expired or wrong certificates"
     steps_file = "test_wrong_certificates.py"
     no_return = "a member's first response with its new certificates"
     corrects = (
@@ -47,7 +51,21 @@ class CertificateRepair(Repair):
     )
     """`obstacles` reports any such problem that the new certificates would leave."""
 
+    @property
+    def title(self) -> str:  # type: ignore[override]
+        if self._only_restarts:
+            return "Restart members with their new certificates"
+        return "Replace expired or wrong certificates"
+
+    @property
+    def _only_restarts(self) -> bool:
+        work = self.work if self.applies() else self._pending()
+        return work is not None and _ONLY_RESTARTS in dict(work.details) and not self._find_faulty()
+
     def find(self) -> Collection[str]:
+        return [*self._find_faulty(), *rules.find_outdated(self.run.reached)]
+
+    def _find_faulty(self) -> list[str]:
         """Return the present and future members whose faults a CA can correct. An interrupted join finishes its own."""
         reached = self.run.reached
         return [
@@ -60,16 +78,27 @@ class CertificateRepair(Repair):
     def details(self) -> Mapping[str, str]:
         """Return whose peer certificate is faulty. A resumed run sees only the new file, which etcd may not be using."""
         reached = self.run.reached
-        return {
-            name: _FAULTY_PEER
-            for name, facts in reached.items()
-            if any(fault.kind == "peer" for fault in rules.find_faults(facts, reached))
-        }
+        details = {}
+        for name, facts in reached.items():
+            faulty_kinds = [fault.kind for fault in rules.find_faults(facts, reached)]
+            if "peer" in (*faulty_kinds, *find_outdated_kinds(facts)):
+                details[name] = _FAULTY_PEER
+        if rules.find_outdated(reached) and not self._find_faulty() and not self._recorded():
+            details[_ONLY_RESTARTS] = "yes"
+        return details
 
     def renewed(self) -> dict[str, tuple[str, ...]]:
-        """Return the kinds of certificates that will be correct after this run, by host."""
+        """Return the kinds of certificates that will be correct after this run, by host.
+
+        A running member that outdated peers keep out is included, because it only has to be waited for.
+        """
         work, reached = self._pending(), self.run.reached
-        return {name: tuple(configured_kinds(f)) for name, f in reached.items() if work and name in work.hosts}
+        if work is None:
+            return {}
+        hosts = set(work.hosts)
+        if any("peer" in find_outdated_kinds(reached[name]) for name in rules.find_outdated(reached)):
+            hosts.update(name for name, facts in reached.items() if facts.has_data and not is_stopped(facts))
+        return {name: tuple(configured_kinds(facts)) for name, facts in reached.items() if name in hosts}
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""
@@ -78,6 +107,10 @@ class CertificateRepair(Repair):
         if found.problems and all(one.code == _WRITING and one.host in work.hosts for one in found.problems):
             found = self._diagnose_hidden_quorum(found)
         found = super().diagnose(found)
+        if not found.down and found.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
+            # A member with only an outdated peer CA still serves its clients, and must restart too.
+            serving = [name for name in rules.find_outdated(self.run.reached) if name in found.members]
+            found = replace(found, to_start=tuple(dict.fromkeys((*found.to_start, *serving))))
         if found.verdict is not Verdict.RESTARTABLE or not (running := unresponsive_members(found, self.run.reached)):
             return found
         # While clients write, each survey finds another WAL the newest. That must not void the confirmation.
@@ -85,11 +118,12 @@ class CertificateRepair(Repair):
         first = max(running, key=lambda name: (bool(reached[name].own_marker), name == named))
         # A host that is neither a member nor fenced must not become able to connect.
         own = replace(work, hosts=tuple(n for n in work.hosts if n in (*found.members, *found.others, *found.joiners)))
+        cannot_answer = set(found.members) <= set(self.find()) or bool(rules.find_outdated(reached))
         return replace(
             found,
             survivor=first if found.survivor in running else found.survivor,
             to_start=tuple(dict.fromkeys((*running, *found.to_start))),
-            settling=found.settling and not set(found.members) <= set(self.find()),
+            settling=found.settling and not cannot_answer,
             repairs=(*found.repairs[:-1], own),
         )
 
@@ -149,8 +183,11 @@ class CertificateRepair(Repair):
         reached = self.run.reached
         for name in (name for name in self.work.hosts if name in reached):
             yield from (Problem(one.code, name, one.summary) for one in rules.find_faults(reached[name], reached))
+            yield from check_files_loaded(reached[name])
 
     def describe(self) -> str:
+        if self._only_restarts:
+            return "The TLS files are valid, but etcd has not loaded them. No file will be changed."
         return "Expired or wrong certificates will be replaced. The new ones keep the names that are right."
 
     def consequences(self) -> Iterator[Item]:
@@ -164,20 +201,27 @@ class CertificateRepair(Repair):
         yield from about(left, "Running", "etcd will read the new certificates without a restart.")
         if restarted:
             text = "etcd cannot see new files there, so it will restart, one host at a time."
+            if self._only_restarts:
+                text = "etcd will restart, one host at a time. Its clients then need certificates that the new files trust."
             yield from about(restarted, "Restart", f"{text} {self._describe_pause()}".strip())
 
     def _describe_pause(self) -> str:
-        found, reached = self.run.current_diagnosis, self.run.reached
-        if found.down and not self._has_running_majority():
+        if self.run.current_diagnosis.down and not self._has_running_majority():
             return ""
-        listed = None if found.down else reached[found.survivor].api.members
-        if listed and len(found.members) >= listed.quorum:  # The members that can be queried are enough.
+        if self._has_quorum_without_restarted():
             return ""
         if not can_spare_a_member(self.run, Moment.AFTER_STARTS):
             return PAUSE_NOTICE
         if self.with_old_peer_certificate():
             return "Writes may pause, because no member can connect to one that still uses a faulty peer certificate."
         return ""
+
+    def _has_quorum_without_restarted(self) -> bool:
+        """Return whether the members that serve, and need no restart, are enough for a quorum."""
+        found, reached = self.run.current_diagnosis, self.run.reached
+        listed = None if found.down else reached[found.survivor].api.members
+        untouched = set(found.members) - set(rules.find_outdated(reached))
+        return listed is not None and len(untouched) >= listed.quorum
 
     def with_old_peer_certificate(self) -> set[str]:
         """Return the running members that use a faulty peer certificate until they restart."""
@@ -198,11 +242,12 @@ class CertificateRepair(Repair):
 
         It may find none while a member that restarts later still uses a faulty peer certificate.
         """
-        if not self.run.current_diagnosis.down:
+        is_down = self.run.current_diagnosis.down
+        if not is_down and (self._has_quorum_without_restarted() or not rules.find_outdated(self.run.reached)):
             return True
         hosts = self.run.inventory.host_names
         later = hosts[hosts.index(name) + 1 :]
-        return self.with_old_peer_certificate().isdisjoint(later) and self._has_running_majority()
+        return self.with_old_peer_certificate().isdisjoint(later) and (not is_down or self._has_running_majority())
 
     def _has_running_majority(self) -> bool:
         """Return whether enough members are running for a quorum, if none of them can be queried."""
@@ -221,7 +266,7 @@ class CertificateRepair(Repair):
         return any(
             (facts.api.is_healthy or not facts.issuing.there) and not rules.kinds_to_replace(facts, reached)
             for name, facts in reached.items()
-            if name in self.work.hosts
+            if name in self.work.hosts and not find_outdated_kinds(facts)
         )
 
 

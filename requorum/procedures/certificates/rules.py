@@ -30,6 +30,8 @@ from requorum.diagnosis.preflight.certificates import (
     san_entries,
 )
 from requorum.diagnosis.preflight.clocks import check_clock
+from requorum.diagnosis.preflight.running import find_outdated_kinds, would_restart_unchanged
+from requorum.diagnosis.preflight.start_failures import check_certificates
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import ca
@@ -41,6 +43,7 @@ from requorum.facts.pki.certificates import (
     matches_name,
     missing_usages,
     names_in,
+    trust_mismatch,
     trusted_by,
 )
 from requorum.facts.pki.kubeadm_pki import CLIENTS
@@ -223,11 +226,31 @@ def _own_names(host: HostFacts) -> set[str]:
     return {name.lower() for name in (*advertised, host.name, host.machine.hostname, host.conf.name)} - set(LOOPBACK)
 
 
+def find_outdated(reached: Mapping[str, HostFacts]) -> list[str]:
+    """Return the members whose processes reject their own TLS files, if restarting them is safe and enough.
+
+    It is enough only if the files of all members are valid and from one CA. Otherwise a restart could cost the quorum.
+    """
+    members = [facts for facts in reached.values() if facts.has_data]
+    outdated = [facts for facts in members if find_outdated_kinds(facts)]
+    if not outdated or not all(map(would_restart_unchanged, outdated)):
+        return []
+    for facts in members:
+        if check_certificates(facts):
+            return []
+        if any(trust_mismatch(facts.certificates, facts.name, other.certificates, other.name) for other in outdated):
+            return []
+    return [facts.name for facts in outdated]
+
+
 def needs_restart(host: HostFacts) -> bool:
     """Return whether a running etcd would not notice new certificates. Normally it reads them for each connection.
 
     It keeps seeing the old file if that is mounted by itself, or if systemd has copied it as a credential.
+    It never notices a new CA file.
     """
+    if find_outdated_kinds(host):
+        return True
     launch, can = host.conf.launch, capabilities(host.machine.etcd_version)
     pinned = (*host.unit.volumes, *host.conf.credentials, *(launch.volumes if launch else ()))
     paths = {path for kind in configured_kinds(host) for path in paths_of(host, kind)[:2]}

@@ -48,7 +48,10 @@ def explain_obstacle(target: Target, name: str, obstacle: Obstacle, error: str) 
         return Problem("auth-enabled", name, describe("its image has no shell to log in with"), remedy)
     if obstacle is Obstacle.TLS:
         reason = "the TLS connection fails"
-        remedy = f"Check that etcd's own certificate is valid. {_GIVE_CERTIFICATE}"
+        remedy = lines(
+            "etcd reads its CA only at its start. If the Secret has had a new CA since then, etcd needs a restart.",
+            f"Otherwise, check that etcd's own certificate is valid. {_GIVE_CERTIFICATE}",
+        )
     elif obstacle is Obstacle.UNKNOWN_URL:
         reason = "its client URL is unknown"
         remedy = "Set `listen-client-urls` under `statefulset.settings` in the inventory, and rerun."

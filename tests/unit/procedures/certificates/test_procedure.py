@@ -14,6 +14,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.process import OpenFile
 from requorum.facts.marker import RepairWork
 from requorum.facts.pki.ca import Ca, CaKey
 from requorum.facts.pki.certificate_requests import CertificateRequests
@@ -271,3 +272,50 @@ def test_a_needed_member_restarts_after_the_starts_or_a_pause_is_announced(
     assert bool(run.hosts(steps.start_first_once)) is (third is stopped)
     text = dict(CertificateRepair(run).consequences())["Restart"]
     assert f"Writes {notice} pause" in text if notice else "pause" not in text
+
+
+def outdated(n: int, *kinds: str) -> Certificates:
+    return replace(files(valid(n)), rejected=kinds or ("server", "peer"))
+
+
+@pytest.mark.parametrize(
+    ("states", "kinds"),
+    [
+        ((leaderless, leaderless, leaderless), ("server", "peer")),
+        ((writing, writing, leaderless), ("server", "peer")),
+        ((healthy, healthy, leaderless), ("peer",)),
+        ((healthy, healthy, healthy), ("peer",)),
+    ],
+)
+def test_members_that_use_an_old_ca_are_restarted(
+    states: tuple[Callable[[int], HostFacts], ...], kinds: tuple[str, ...]
+) -> None:
+    hosts = [state(n) for n, state in enumerate(states)]
+    run = run_for(*hosts, faulty={0: outdated(0, *kinds), 1: outdated(1, *kinds)}, ca=Ca())
+    repair = CertificateRepair(run)
+    assert (run.acts, run.orders(), run.current_diagnosis.removals) == (True, [], ())
+    assert run.hosts(steps.old_files_in_use) == names(0, 1)
+    assert repair.title.startswith("Restart")
+    assert "Writes may pause" in dict(repair.consequences())["Restart"]
+    assert [repair.can_serve_after_restart(one) for one in names(0, 1)] == [False, True]
+    assert {one.code for one in repairable_faults(run)} == {"certificate-not-loaded"}
+
+
+def test_no_restart_is_offered_while_the_files_are_from_two_cas() -> None:
+    other_ca = files(valid(2, "other"), OTHER)
+    run = run_for(*map(leaderless, range(3)), faulty={0: outdated(0), 2: other_ca}, ca=Ca())
+    assert not run.acts
+    assert renewal.find_outdated(run.reached) == []
+
+
+def test_no_restart_is_offered_if_it_would_lose_open_files() -> None:
+    host = leaderless(0)
+    process = replace(host.processes[0], only_open=(OpenFile(7, "/var/lib/etcd/member/snap/db (deleted)"),))
+    run = run_for(replace(host, processes=(process,)), leaderless(1), leaderless(2), faulty={0: outdated(0)}, ca=Ca())
+    assert renewal.find_outdated(run.reached) == []
+
+
+def test_a_wrong_certificate_is_no_sign_of_an_outdated_process() -> None:
+    wrong_name = replace(files(valid(1)), rejected=("server", "peer"))
+    run = run_for(healthy(0), healthy(1), leaderless(2), faulty={2: wrong_name})
+    assert (run.acts, run.hosts(steps.old_files_in_use)) == (True, ())

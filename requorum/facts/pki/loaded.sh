@@ -1,0 +1,63 @@
+# shellcheck shell=bash
+# Print "rejected=peer" or "rejected=server" if the running etcd does not use that port's TLS files as they are now.
+#
+# etcd reads its CA files only at its start. It cannot be asked what it has loaded, so this connects to it with the files.
+# If they fit each other, have changed since its start, and a certificate is rejected, the process has older ones.
+#
+# It needs `is_own_etcd`, `own_access`, `is_signed`, and the function `load_ask`, which defines `ask` for process $pid.
+
+declare -a inside
+
+find_process() {  # Sets `pid`, and `started` to its start time.
+    local folder stat booted
+    booted=$(sed -n 's/^btime //p' /proc/stat)
+    for folder in /proc/[0-9]*; do
+        is_own_etcd "$folder" || continue
+        [ -z "$(find "$folder/fd" -lname '*/snap/db' -print -quit)" ] && continue
+        read -r stat < "$folder/stat" || continue
+        read -ra stat <<< "${stat##*) }"
+        # shellcheck disable=SC2034  # `load_ask` reads it.
+        pid=${folder#/proc/}
+        started=$((booted + stat[19] / 100))
+        return 0
+    done
+    return 1
+}
+
+has_changed() {  # Succeeds if one of these files, or a link to it, has changed since etcd started.
+    local changed
+    for changed in $(stat -c %Z -- "$@"; stat -L -c %Z -- "$@"); do
+        [ "$changed" -lt "$started" ] || return 0
+    done
+    return 1
+}
+
+try_port() {  # KIND URL CA CERTIFICATE KEY
+    [[ $2 == https:* ]] && is_signed "$3" "$4" || return
+    case $(limit=2 ask "${@:2}") in
+        'REJECTED TLS: '*certificate* | 'REJECTED TLS: '*'unknown ca'* | 'REJECTED TLS: '*mismatch*) echo "rejected=$1" ;;
+    esac
+}
+
+try_peer_port() {
+    local files=("${etcd_peer_trusted_ca_file:-}" "${etcd_peer_cert_file:-}" "${etcd_peer_key_file:-}")
+    has_changed "${files[@]}" || return
+    load_ask
+    try_port peer "${etcd_peer_url:-}" "${files[@]}"
+}
+
+try_client_port() {
+    local url ca cert key
+    has_changed "${etcd_trusted_ca_file:-}" "${etcd_cert_file:-}" "${etcd_key_file:-}" || return
+    load_ask
+    # shellcheck disable=SC2034  # `ask` reads it.
+    [ -n "${etcd_inner_data_dir:-}" ] || inside=()
+    own_access
+    is_signed "$ca" "${etcd_cert_file:-}" && try_port server "$url" "$ca" "$cert" "$key"
+}
+
+if [ -n "${etcd_cert_file:-}${etcd_peer_cert_file:-}" ] && find_process; then
+    try_peer_port &
+    try_client_port &
+    wait
+fi 2> /dev/null
