@@ -73,8 +73,8 @@ def run(args: argparse.Namespace) -> int:
         return USAGE_ERROR
     args.document["cluster"] = inventory.cluster
     if inventory.backup.to_fault and not args.to:
-        reason = f"`backup.to` in {inventory.path} names no place for backups."
-        return _give_up(args.document, USAGE_ERROR, [reason], [inventory.backup.to_fault])
+        reason = f"`backup.to` cannot be used. {inventory.backup.to_fault}"
+        return _give_up(args.document, USAGE_ERROR, [reason], [f"Correct it in {inventory.path}, or give --to."])
     umask = os.umask(0o077)
     try:
         return _back_up(inventory, args, args.document)

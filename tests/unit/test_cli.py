@@ -205,3 +205,13 @@ def test_a_closed_pipe_does_not_change_the_result(tmp_path: Path) -> None:
         command = [sys.executable, "-m", "requorum", "inspect", tmp_path]
         done = subprocess.run(command, stdout=pipe, stderr=subprocess.PIPE, check=False)
     assert (done.returncode, done.stderr) == (1, b"")
+
+
+@pytest.mark.parametrize("options", [[], ["--to", "s3:/bucket/x"], ["--to", "nas:etcd"]])
+def test_no_backup_goes_to_a_directory_that_looks_remote(tmp_path: Path, options: list[str]) -> None:
+    inventory = "cluster: p\nstatefulset: {context: c, namespace: a, name: b}\nbackup: {to: 'backup@nas:/srv/etcd'}\n"
+    (tmp_path / "p.yaml").write_text(inventory)
+    command = [sys.executable, "-m", "requorum", "backup", "-i", "p.yaml", *options]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (done.returncode, "s3://BUCKET/PREFIX" in done.stderr) == (4, True)
+    assert [path.name for path in tmp_path.iterdir()] == ["p.yaml"]
