@@ -48,9 +48,15 @@ def full_survivor(roles: Roles) -> set[str]:
 
 
 @role
+def compacting_survivor(roles: Roles) -> set[str]:
+    """Select the survivor, unless the database has room and only the alarm is left."""
+    return set() if FreeSpace.only_disarms(roles) else set(roles.hosts(full_survivor))
+
+
+@role
 def full_once_once(roles: Roles) -> tuple[str, ...]:
-    """Select the control node, if space is to be freed."""
-    return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) else ()
+    """Select the control node, unless the database has room and only the alarm is left."""
+    return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) and not FreeSpace.only_disarms(roles) else ()
 
 
 @role
@@ -100,7 +106,7 @@ def test_start_full_member(host: Host) -> None:
         wait_until_healthy(host.etcd)
 
 
-@step(47.2, "Compact the history", on=full_survivor, when=FROM_SURVIVOR)
+@step(47.2, "Compact the history", on=compacting_survivor, when=FROM_SURVIVOR)
 def test_compact(host: Host) -> None:
     """Every key keeps its current value. The old revisions remain only in the backup."""
     with precondition("the cluster has quorum", after=44):

@@ -18,7 +18,7 @@ from requorum.facts.shell import CTL
 from requorum.facts.state.database import read_database
 from requorum.facts.state.key_pages import PAGES, encode_bounds
 from requorum.operations.backup import BackupPaths
-from requorum.remote import Remote, RemoteError, temp_directory
+from requorum.remote import Remote, RemoteError, harmless, temp_directory
 from requorum.remote.watch import watch_read
 
 SIZES_COMMAND = f"""#: list the size of every key
@@ -76,6 +76,19 @@ def parse_sizes(lines: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
     """Parse the output of `SIZES_COMMAND`. Raises ValueError if it is malformed."""
     for key, size in map(bytes.split, lines):
         yield base64.b64decode(key), int(size) + _RECORD_OVERHEAD
+
+
+def has_started_since_edit(remote: Remote, facts: HostFacts) -> bool:
+    """Return whether the running etcd is known to have read the present version of its settings file."""
+    if len(facts.processes) != 1:
+        return False
+    booted = "$(awk '/^btime/ {print $2}' /proc/stat)"
+    started = f"$(({booted} + {facts.processes[0].started} / $(getconf CLK_TCK)))"
+    # Both parts of the start time are rounded down.
+    script = f'[ "$(stat -L -c %Y {shlex.quote(facts.conf.path)})" -le $(({started} + 1)) ]'
+    with suppress(RemoteError):
+        return remote.run(harmless(script)).exit == 0
+    return False
 
 
 def read_compact_revision(remote: Remote, facts: HostFacts) -> int | None:

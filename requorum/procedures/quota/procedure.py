@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from requorum import bundle
 from requorum.audit.text import size as readable
 from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
@@ -32,13 +33,17 @@ from requorum.facts.host import HostFacts, MissingFactError
 from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
 from requorum.procedures.quota import operations, rules
-from requorum.procedures.quota.facts import measure_backup, measure_usage, read_compact_revision
+from requorum.procedures.quota.facts import has_started_since_edit, measure_backup, measure_usage, read_compact_revision
 from requorum.procedures.repair import Repair
 from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.remote import RemoteError
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
+_CAUSE = "cause"
+_LEFTOVER = "leftover"
+"""The key and the value which say that the alarm had outlasted its cause when the repair began."""
+_LEFTOVER_ALARM = "The NOSPACE alarm is still raised, although the database is well below its quota now"
 
 
 class _Usages(dict[str, Usage]):
@@ -50,7 +55,6 @@ class FreeSpace(Repair):
 
     name, title = FREE_SPACE, "Free space"
     steps_file = "test_full_quota.py"
-    no_return, no_return_steps = "compacting the history", ("test_compact",)
     corrects = ("quota-too-small",)
 
     def find(self) -> Collection[str]:
@@ -60,7 +64,9 @@ class FreeSpace(Repair):
 
     def findings(self) -> Iterator[Problem]:
         """Yield the alarm, unless an interrupted run has disarmed it."""
-        if self.find():
+        if self.find() and self.is_leftover(self.run):
+            yield Problem("alarm-nospace", "", f"{_LEFTOVER_ALARM}. etcd refuses every write until it is disarmed.")
+        elif self.find():
             yield Problem(
                 "alarm-nospace", "", "The database has reached its quota (NOSPACE), so etcd refuses every write."
             )
@@ -72,9 +78,39 @@ class FreeSpace(Repair):
         return found if is_needless else super().diagnose(found)
 
     def details(self) -> Mapping[str, str]:
-        """Return how far each database was compacted before the repair."""
+        """Return the alarm's cause, and how far each database was compacted before the repair."""
         found = {name: self._compacted(name) for name, facts in self.run.reached.items() if facts.has_data}
-        return {_COMPACTED + name: str(revision) for name, revision in found.items() if revision is not None}
+        details = {_COMPACTED + name: str(revision) for name, revision in found.items() if revision is not None}
+        members = _possible_members(self.run)
+        is_leftover = _have_room(members) and all(map(self._is_quota_known, members))
+        return {**details, _CAUSE: _LEFTOVER if is_leftover else "full"}
+
+    def _is_quota_known(self, facts: HostFacts) -> bool:
+        """A process does not show what it has read from a YAML file, which may have had a smaller quota then."""
+        if not facts.api.is_healthy or running_quota(facts) is not None:
+            return True
+        return has_started_since_edit(self.run.remotes[facts.name], facts)
+
+    @classmethod
+    def is_leftover(cls, roles: Roles | Run) -> bool:
+        """Return whether the alarm has outlasted its cause, such as after the quota was raised by hand."""
+        works = [work for work in roles.diagnosis.repairs if work.name == cls.name] if roles.diagnosis else []
+        if not works or (_CAUSE, _LEFTOVER) not in works[0].details:
+            return False
+        return _have_room([facts for name, facts in roles.reached.items() if name in works[0].hosts])
+
+    @classmethod
+    def only_disarms(cls, roles: Roles | Run) -> bool:
+        """Return whether the history is kept. A site's copy of an earlier runbook always compacts it."""
+        return cls.is_leftover(roles) and bundle.has_step_function("compacting_survivor")
+
+    @property
+    def no_return(self) -> str:  # type: ignore[override]
+        return "disarming the alarm" if self.only_disarms(self.run) else "compacting the history"
+
+    @property
+    def no_return_steps(self) -> tuple[str, ...]:  # type: ignore[override]
+        return ("test_disarm_nospace",) if self.only_disarms(self.run) else ("test_compact",)
 
     def is_past_no_return(self) -> bool:
         """Return whether the alarm is gone, or a database is compacted further than any was at first."""
@@ -90,8 +126,11 @@ class FreeSpace(Repair):
     def describe(self) -> str:
         if not self.members:
             return "Space has been freed already. The members will be verified."
+        if self.only_disarms(self.run):
+            return f"{_LEFTOVER_ALARM}. After the backup, it will be disarmed. The history is kept."
+        cause = _LEFTOVER_ALARM if self.is_leftover(self.run) else "The database has reached its quota (NOSPACE)"
         return (
-            "The database has reached its quota (NOSPACE). After the backup, a compaction will drop all old revisions. "
+            f"{cause}. After the backup, a compaction will drop all old revisions. "
             "Every key keeps its current value. The members will be defragmented one at a time, the leader last, "
             "and the alarm will be disarmed."
         )
@@ -100,7 +139,7 @@ class FreeSpace(Repair):
         """Refuse if the live data fills the quota or a disk. If it is not measured, the disks must hold the whole file."""
         found = super().conclude(found)
         source = self.run.reached.get(found.survivor)
-        if found.rollback or source is None or not self.members:
+        if found.rollback or source is None or not self.members or self.only_disarms(self.run):
             return found
         tightest, quota = _smallest_quota(self.run)
         size = database_bytes(source)
@@ -267,6 +306,12 @@ class RaiseQuota(Repair):
 
 def _possible_members(run: Run) -> list[HostFacts]:
     return [facts for name, facts in run.reached.items() if facts.has_data or may_join(run.inventory, name)]
+
+
+def _have_room(members: Collection[HostFacts]) -> bool:
+    """Return whether the largest database leaves room under the smallest quota."""
+    largest = max(map(database_bytes, members), default=0)
+    return all(has_room(largest, rules.effective_quota(facts)) for facts in members)
 
 
 def _numbers(repair: Repair, prefix: str) -> dict[str, int]:

@@ -104,6 +104,35 @@ def test_space_is_freed_on_the_members_that_keep_their_data(
     assert (run.current_diagnosis.verdict, codes(run), FreeSpace(run).members) == (verdict, [], [*names(*members)])
 
 
+def restarted_with_room(n: int) -> HostFacts:
+    facts = with_quota(n, full(n), 8 * GIB)
+    return replace(facts, processes=(replace(process(), environ={"ETCD_QUOTA_BACKEND_BYTES": str(8 * GIB)}),))
+
+
+@pytest.mark.parametrize(
+    ("last", "is_leftover"),
+    [(restarted_with_room(2), True), (with_quota(2, full(2), 8 * GIB), False), (full(2), False)],
+    ids=["raised everywhere", "not restarted", "not raised"],
+)
+def test_a_leftover_alarm_is_only_disarmed(examine: Examine, last: HostFacts, is_leftover: bool) -> None:
+    run = examine(restarted_with_room(0), restarted_with_room(1), last)
+    assert (codes(run), len(run.hosts(steps.full_survivor))) == ([], 1)
+    for role in (steps.compacting_survivor, steps.full_once_once):
+        assert bool(run.hosts(role)) != is_leftover
+    [finding] = FreeSpace(run).findings()
+    for text in (finding.summary, FreeSpace(run).describe()):
+        assert ("has reached its quota" in text) != is_leftover
+
+
+@pytest.mark.parametrize("has_read_it", [True, False])
+def test_a_quota_in_a_yaml_file_counts_once_etcd_has_read_it(
+    examine: Examine, monkeypatch: pytest.MonkeyPatch, has_read_it: bool
+) -> None:
+    monkeypatch.setattr(space, "has_started_since_edit", lambda *_: has_read_it)
+    hosts = [replace(restarted_with_room(n), processes=(replace(process(), environ={}),)) for n in range(3)]
+    assert FreeSpace.only_disarms(examine(*hosts)) == has_read_it
+
+
 @pytest.mark.parametrize("hosts", [FULL, LOST])
 def test_live_data_that_fills_the_quota_is_refused_until_the_quota_is_enough(
     examine: Examine, hosts: list[HostFacts]
