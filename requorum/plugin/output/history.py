@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING
 
 from requorum import invocation
 from requorum.audit.text import plural, visible
-from requorum.etcd.storage.deletions import DeletionGroup, find_suspects, group_deletions
+from requorum.etcd.storage.deletions import DeletionGroup, common_prefix, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.etcd.storage.undelete_choice import choose, find_strangers
+from requorum.facts.shell import PROBE
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 from requorum.request import UndeleteRequest, quote_key
 from requorum.salvage.advice import RECOVERY, Advice, UndeleteAdvice
@@ -101,6 +102,7 @@ def _find_deletions(reaches: Sequence[Reach], prefix: bytes) -> list[tuple[Delet
             for group in group_deletions(reach.timeline, prefix)
             if not reach.is_current or not any(group.before in one and group.last in one for one in earlier)
         ]
+    found = [deletion for deletion in found if not deletion[0].common_prefix.startswith(PROBE.encode())]
     # Leases end all the time, so they must not push a mistake off the list.
     found.sort(key=lambda one: (one[0].by_lease, -one[0].count, -one[0].last))
     return found
@@ -140,6 +142,12 @@ def _get_command(group: DeletionGroup, reach: Reach, restore: str | None, advice
     files = [reach.base.source] if reach.base.source else []
     if group.before > reach.timeline.base_revision:
         files += [label for label, _ in reach.entries.parts]
+    if group.dependents or group.recreated:
+        # An object and its dependents have little more than `/registry/` in common, so read the object itself.
+        owners = {key for event in group.roots for key in event.keys}
+        shared = common_prefix(list(owners))
+        if shared.startswith(group.common_prefix):
+            return advice.reading(files, shared, group.before, is_prefix=len(owners) > 1)
     return advice.reading(files, group.common_prefix, group.before, is_prefix=group.count > 1)
 
 

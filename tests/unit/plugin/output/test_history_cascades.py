@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from requorum import invocation
 from requorum.plugin.output.history import describe_history, history_fields
 from requorum.request import Request
-from requorum.salvage.advice import RECOVERY
+from requorum.salvage.advice import RECOVERY, PathAdvice
 from tests.unit.etcd.request_writer import deletion, framed, numbered, put
 from tests.unit.plugin.output.test_history_output import reach
 
@@ -152,3 +153,10 @@ def test_an_encrypted_owner_may_have_caused_earlier_deletions() -> None:
     command = script.found()[1]["wider_undelete_command"]
     assert options(command) == {DB, SET, CLAIM}
     assert command.endswith(f"--from-revision {script.before}")
+
+
+@pytest.mark.parametrize(("prefix", "name"), [(b"", DB), (b"/registry/secrets/", SECRET)])
+def test_the_read_command_names_the_object_and_not_every_key(prefix: bytes, name: str) -> None:
+    script = Script(OWNERS).delete(DB, SET, SECRET, CLAIM)
+    [found] = history_fields(script._reaches(), prefix, 10, None, PathAdvice([], [Path("data")]))["deletions"]
+    assert found["get_command"] == f"requorum get data /registry/{name} --rev {script.before}"

@@ -28,6 +28,11 @@ def reach(*data: bytes, is_current: bool = True) -> Reach:
     return Reach(Base(), Stretch(), read_timeline(None, entries(*data)), is_current)
 
 
+@pytest.mark.parametrize("key", [b"requorum/probe", b"requorum/probe/etcd-0"])
+def test_requorums_own_test_key_is_no_deletion_to_undo(key: bytes) -> None:
+    assert "No key was deleted" in describe_history([reach(put(key, b"x"), deletion(key))], b"", 10)
+
+
 def test_the_largest_request_comes_first_with_its_command() -> None:
     leased = [grant(7), *(put(b"%d" % number, lease=7) for number in range(3)), revoke(7)]
     puts = [put(key, b"hunter2") for key in (b"/app/a", b"/app/b", b"z")]
