@@ -11,6 +11,7 @@ from itertools import islice
 
 from requorum import progress
 from requorum.changes.base import Access, Change, ChangeFailedError
+from requorum.changes.files import WriteFile
 from requorum.client.base import EtcdClient, Pair
 
 WRITTEN, EXISTS, LEASE_ENDED = "written", "keys that exist now", "keys whose lease has ended"
@@ -22,6 +23,14 @@ RETIRED = "keys that were written, and then expired or were removed by their con
 _OPERATIONS, _REQUEST_BYTES = 128, 1 << 20
 """These fit etcd's default limits. A cluster with lower ones rejects the request, which is then halved."""
 _TRIP_BATCHES, _TRIP_BYTES = 128, 8 << 20
+
+
+@dataclass(frozen=True)
+class NeedlessWrite(WriteFile):
+    """A write that an approved plan lists, but that a compaction has since made wrong. It leaves the file as it is."""
+
+    def test(self) -> str:
+        return "true"
 
 
 @dataclass(frozen=True)

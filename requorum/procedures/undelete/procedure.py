@@ -24,6 +24,7 @@ from requorum.problems import Problem
 from requorum.procedures.base import Procedure
 from requorum.procedures.quota import rules as space
 from requorum.procedures.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
+from requorum.procedures.undelete.changes import NeedlessWrite
 
 if TYPE_CHECKING:
     from requorum.procedures.undelete.host_keys import HostKeys
@@ -107,7 +108,11 @@ class Undelete(BaseUndelete[Run], Procedure):
     def remember_backup(self, host: str, snapshot: PurePosixPath) -> list[Change]:
         """Tell a resumed run where the old keys are, in case etcd compacts its history meanwhile."""
         work = self._work
-        return [] if work.source else [WriteFile(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
+        if not work.source:
+            return [WriteFile(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
+        if f"+++ {work.resume_file}" in self.run.approved_changes:
+            return [NeedlessWrite(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
+        return []
 
     def create_keys(self, host: str) -> list[Change]:
         """Write the missing keys, while the controller manager is stopped if it could delete them again."""

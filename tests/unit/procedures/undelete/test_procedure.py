@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 import pytest
 
@@ -21,7 +21,7 @@ from requorum.facts.marker import Marker
 from requorum.platforms.kubernetes.facts import API, MANAGER
 from requorum.platforms.registry import platforms_for
 from requorum.procedures import inspection
-from requorum.procedures.undelete.base import KEY_LIST
+from requorum.procedures.undelete.base import KEY_LIST, UndeletePlan
 from requorum.procedures.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.procedures.undelete.procedure import Undelete
 from requorum.remote import Remote
@@ -71,6 +71,17 @@ def test_an_unreachable_host_need_not_be_declared_lost(examine: Examine) -> None
 def test_there_is_nothing_to_do_if_no_key_is_missing(examine: Examine) -> None:
     run = examine(HEALTHY, "/a/2")
     assert (run.acts, codes(run)) == (False, [])
+
+
+def test_a_compaction_neither_voids_a_plan_nor_forgets_the_first_backup(examine: Examine) -> None:
+    run = examine(HEALTHY, "/a/")
+    arguments = HEALTHY[0].name, PurePosixPath("/backup/snapshot.db")
+    [planned] = Undelete(run).remember_backup(*arguments)
+    run.current_diagnosis.plan(UndeletePlan).source = "the backup of an interrupted run"
+    assert Undelete(run).remember_backup(*arguments) == []
+    run.approved_changes = frozenset(planned.describe().splitlines())
+    [resumed] = Undelete(run).remember_backup(*arguments)
+    assert (resumed.describe(), resumed.test()) == (planned.describe(), "true")
 
 
 def test_every_prefix_must_match(examine: Examine) -> None:
