@@ -7,6 +7,7 @@ from requorum.api import (
     ANSWERS,
     CERTIFICATE_DAYS,
     NO_CERTIFICATES,
+    Authority,
     Cluster,
     Host,
     Role,
@@ -117,9 +118,10 @@ def test_starts_at_boot(host: Host) -> None:
 
 
 @step(18, "The certificates are valid", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_certificates(host: Host) -> None:
+def test_certificates(host: Host, authority: Authority) -> None:
     """When certificates expire, every new connection fails, usually on all members on the same day."""
     with postcondition("clients and peers trust the certificates today"):
+        note_each(authority.expired_client_notes(host.etcd))
         require(host.etcd.certificate_problems())
         if not host.facts.certificates.files:
             skip(NO_CERTIFICATES)
