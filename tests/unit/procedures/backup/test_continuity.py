@@ -16,11 +16,15 @@ from requorum.backups.format import Backup, Landmarks, Manifest, PastBump, Saved
 from requorum.backups.landmarks import describe_key
 from requorum.backups.staging import Staging
 from requorum.etcd.identity import initial_cluster_id
-from requorum.procedures.backup import procedure
+from requorum.facts.marker import Marker, Restore, RestoredMember
+from requorum.procedures.backup import hosts, procedure
 from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
+from requorum.procedures.backup.hosts import describe_cluster
 from requorum.remote import RemoteError
 from tests.unit.builders import healthy
 from tests.unit.procedures.backup.test_catalog import inventory, saved
+from tests.unit.procedures.quota.test_procedure import HEALTHY, Examine, codes
+from tests.unit.procedures.quota.test_procedure import examine as examine
 
 MEMBERS = frozenset({1, 2, 3})
 CLUSTER_ID = initial_cluster_id(MEMBERS)
@@ -224,3 +228,24 @@ def test_a_cluster_on_other_hosts_may_share_the_name(site: Site) -> None:
     site.store(GOOD)
     site.store(CAUGHT_UP.having(cluster_id=7), host="z")
     assert site.check(GOOD) == ""
+
+
+def test_hosts_supply_only_the_restore_that_made_their_id() -> None:
+    restore = Restore("sha", "x", (RestoredMember("a", "m", ("http://192.0.2.1:2380",)),), "t", bump=99, revision=25)
+    record = Marker("r", "prod", "a", "anna", "", restore=restore)
+    restored, emptied = (replace(healthy(0, cluster=id_), restored_by=record) for id_ in (restore.cluster_id, 7))
+    remotes: Any = {restored.name: None}
+    recorded = describe_cluster(inventory(), restored, [restored], remotes).restore
+    assert recorded is not None
+    assert (recorded.snapshot, recorded.revision) == ("sha", 99)
+    assert describe_cluster(inventory(), emptied, [emptied], remotes).restore is None
+
+
+def test_a_plan_does_not_say_that_there_is_nothing_to_do(
+    site: Site, examine: Examine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(site.folder.parent)
+    monkeypatch.setattr(hosts, "get_keys", lambda _, arguments: EMPTIED.get(arguments))
+    assert codes(examine(*HEALTHY)) == []
+    site.store(GOOD)
+    assert codes(examine(*HEALTHY)) == ["backup-data-lost"]
