@@ -7,6 +7,7 @@ from requorum.statefulset.api import (
     On,
     PodHost,
     StatefulSet,
+    check_unique_names,
     compare_with_backups,
     inspect_newest_backup,
     note_each,
@@ -31,6 +32,8 @@ def test_cluster_is_whole(statefulset: StatefulSet) -> None:
     compared = "revision" if statefulset.survey.lacks_hashes else "data"
     with postcondition(f"the members have the same {compared}, each has a pod, and no alarm or recovery is pending"):
         require(statefulset.faults())
+    with postcondition("each member has its own name"):
+        require(check_unique_names(statefulset.survey.members.members))
 
 
 @step(18, "Check when the certificates expire", on=On.WITH_TLS, when=ALWAYS)

@@ -5,12 +5,14 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 
 from requorum.diagnosis.health import CERTIFICATE_DAYS
+from requorum.diagnosis.member_names import check_unique_names
 from requorum.plugin import ABORT, ACTS, ALWAYS, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step
 from requorum.plugin.steps.waiting import wait_for, wait_until
 from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.backup.verification import read_saved_snapshot
+from requorum.statefulset.access.client_certificates import list_expired_clients
 from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.changes.files import CHECKSUMS
 from requorum.statefulset.discarded import list_discarded_keys
@@ -32,6 +34,7 @@ __all__ = [
     "StoppedVolumes",
     "Undelete",
     "action",
+    "check_unique_names",
     "compare_with_backups",
     "compare_with_snapshot",
     "inspect_newest_backup",
@@ -55,7 +58,11 @@ __all__ = [
 def verify_certificates(host: PodHost, statefulset: StatefulSet) -> None:
     """Be the step that checks when a member's certificates expire. It is skipped unless all of them were read."""
     certificates = statefulset.run.certificates[host.name]
+    pod = statefulset.survey.replicas[host.name].pod
     with precondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):
+        if pod and certificates.read.files:
+            run = statefulset.run
+            note_each(list_expired_clients(run.session.kubectl, pod, certificates, run.inventory.etcd.auth))
         require(check_certificates(host.name, certificates, CERTIFICATE_DAYS))
         if certificates.unread:
             skip(certificates.unread)

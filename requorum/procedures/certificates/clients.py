@@ -8,7 +8,9 @@ from __future__ import annotations
 import base64
 import posixpath
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from datetime import datetime
 
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -16,7 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from requorum import bundle
 from requorum.diagnosis.preflight.certificates import configured_kinds, paths_of
 from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificates import PAIRS, missing_usages, trusted_by
+from requorum.facts.pki.certificates import PAIRS, Certificates, missing_usages, trusted_by
 
 _NAMED_FILES = 6
 
@@ -33,32 +35,37 @@ def build_listing_script(host: HostFacts) -> str:
 
 def describe_expired(host: HostFacts, listing: str, renewed: Collection[str]) -> list[str]:
     """Return the operator's task if the script's output has expired client certificates whose paths are not `renewed`."""
-    expired = []
+    leaves = {}
     for line in listing.splitlines():
         encoded, _, path = line.partition(" ")
-        if path not in renewed and _is_expired_client(host, encoded):
-            expired.append(path)
+        if path not in renewed:
+            with suppress(ValueError, x509.InvalidVersion):
+                leaves[path] = x509.load_der_x509_certificate(base64.b64decode(encoded))
+    return describe_expired_clients(host.name, leaves, host.certificates, host.machine.time)
+
+
+def describe_expired_clients(
+    member: str, leaves: Mapping[str, x509.Certificate], own: Certificates, now: datetime
+) -> list[str]:
+    """Return the operator's task if any of these files has an expired client certificate for the member."""
+    expired = [path for path, leaf in leaves.items() if _is_expired_client(leaf, own, now)]
     if not expired:
         return []
     named = ", ".join(sorted(expired)[:_NAMED_FILES])
     if len(expired) > _NAMED_FILES:
         named += f" and {len(expired) - _NAMED_FILES} more"
     return [
-        f"On {host.name}, renew these expired client certificates if they are still in use: {named}. "
+        f"On {member}, renew these expired client certificates if they are still in use: {named}. "
         f"See {bundle.shown('docs/guides/certificates.md')}."
     ]
 
 
-def _is_expired_client(host: HostFacts, encoded: str) -> bool:
+def _is_expired_client(leaf: x509.Certificate, own: Certificates, now: datetime) -> bool:
     """Return whether a certificate has expired, and would otherwise let a client connect to this member."""
-    try:
-        leaf = x509.load_der_x509_certificate(base64.b64decode(encoded))
-    except (ValueError, x509.InvalidVersion):
-        return False
-    if leaf.not_valid_after_utc >= host.machine.time or leaf.subject == leaf.issuer:
+    if leaf.not_valid_after_utc >= now or leaf.subject == leaf.issuer:
         return False
     server = PAIRS["server"]
-    intermediates = host.certificates.certificates_in(server.cert)[1:]
-    if not trusted_by([leaf, *intermediates], host.certificates.certificates_in(server.ca)):
+    intermediates = own.certificates_in(server.cert)[1:]
+    if not trusted_by([leaf, *intermediates], own.certificates_in(server.ca)):
         return False
     return not missing_usages(leaf, [ExtendedKeyUsageOID.CLIENT_AUTH])

@@ -1,0 +1,14 @@
+"""Members that have the same name."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.diagnosis.member_names import check_unique_names
+from requorum.facts.state.api import Member
+
+
+@pytest.mark.parametrize(("names", "count"), [(["a", "b", "c"], 0), (["a", "", ""], 0), (["a", "b", "a"], 1)])
+def test_only_started_members_can_share_a_name(names: list[str], count: int) -> None:
+    members = [Member(n, name, (f"https://192.0.2.{n}:2380",), (), False) for n, name in enumerate(names, 1)]
+    assert [problem.code for problem in check_unique_names(members)] == ["member-name-duplicate"] * count
