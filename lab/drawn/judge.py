@@ -191,8 +191,9 @@ def required_keys(written: Written, flags: Flags) -> Keys:
     if "--accept-loss" not in words:
         return written.acknowledged | {key: value for keys in written.held.values() for key, value in keys.items()}
     survivors = [value.split(".")[0] for flag, value in pairwise(words) if flag == "--survivor"]
-    # Some host always has the keys, so advice to keep an empty one excuses nothing.
-    return (written.held.get(survivors[-1]) if survivors else None) or written.acknowledged
+    kept = written.held.get(survivors[-1], {}) if survivors else {}
+    # Some host always has the keys, so advice to keep one that has only a part of them excuses nothing.
+    return written.acknowledged if kept.items() <= written.acknowledged.items() else kept
 
 
 def find_faults(

@@ -1,4 +1,4 @@
-"""Draw a cluster and its faults from a seed. At least one reachable voter always keeps the cluster's keys."""
+"""Draw a cluster and its faults from a seed. The files of the reachable voters always have the cluster's keys."""
 
 from __future__ import annotations
 
@@ -138,6 +138,12 @@ class Situation:
         return set(self.faults) <= set(RESTORED)
 
     @property
+    def needs_lagging_member(self) -> bool:
+        """Whether the keys are left only if a lagging member's database is combined with a damaged member's WAL."""
+        voters = set(self.voters)
+        return "lagging" in voters and not voters.isdisjoint(_DAMAGE) and voters.isdisjoint(WITH_KEYS)
+
+    @property
     def outside_cause(self) -> str:
         """The one of OUTSIDE that some hosts have; empty if there is none."""
         return next((fault for fault in self.faults if fault in OUTSIDE), "")
@@ -169,7 +175,10 @@ def parse_seeds(text: str) -> list[int]:
 
 
 def draw(seed: int) -> Situation:
-    """Return the situation of a seed. The main faults take turns, so any 60 consecutive seeds have them all."""
+    """Return the situation of a seed. The main faults take turns, so any 60 consecutive seeds have them all.
+
+    Each kind of damage also has a lagging member beside it, at every second turn.
+    """
     source = random.Random(seed)
     turns = [(kind, main) for kind, table in _MAIN_FAULTS.items() for main in Counter(table).elements()]
     kind, main = turns[seed * 37 % len(turns)]  # the stride gives neighbouring seeds different kinds
@@ -178,6 +187,10 @@ def draw(seed: int) -> Situation:
         cluster = _draw_cluster(source)
         if turn in _OUTSIDE_TURNS:
             situation = _draw_outside(source, cluster, _OUTSIDE_TURNS[turn], lap + list(_OUTSIDE_TURNS).index(turn))
+        elif kind == "damage" and (lap + turn) % 2:
+            situation = _draw_beside_lagging(source, replace(cluster, has_learner=False), main)
+            if "lagging" not in situation.faults:
+                continue
         else:
             situation = _draw_faults(source, cluster, kind, main)
         if _is_possible(situation):
@@ -227,6 +240,17 @@ def _draw_faults(source: random.Random, cluster: Situation, kind: str, main: str
     return replace(cluster, faults=tuple(faults))
 
 
+def _draw_beside_lagging(source: random.Random, cluster: Situation, damage: str) -> Situation:
+    """Leave the last writes only in damaged files. The intact members lag, and too few of them are left for a quorum."""
+    count = cluster.spec.members
+    order = sorted(range(count), key=lambda _: source.random())
+    faults = [_pick(source, {"empty": 3, "off": 2}) for _ in order]
+    faults[order[0]] = damage
+    for index in order[1 : count - cluster.quorum + 1]:
+        faults[index] = "lagging"
+    return replace(cluster, faults=tuple(faults))
+
+
 def _draw_outside(source: random.Random, cluster: Situation, cause: str, turn: int) -> Situation:
     """Give the cause to a majority, to all hosts or to one, in turns."""
     count = cluster.spec.members
@@ -242,7 +266,7 @@ def _is_possible(situation: Situation) -> bool:
     """Return whether the situation can be built, has a fault, and leaves the keys on some voter."""
     faults, voters, layout = situation.faults, situation.voters, situation.spec.layout
     conditions = (
-        situation.is_all_restored or any(fault in WITH_KEYS for fault in voters),
+        situation.is_all_restored or any(fault in WITH_KEYS for fault in voters) or situation.needs_lagging_member,
         not set(faults) <= {"ok", "lagging"} or situation.is_full or situation.setting,
         sum(fault not in ("lagging", "removed") for fault in voters) >= situation.quorum,
         faults.count("swapped") in (0, 2),

@@ -10,6 +10,7 @@ from typing import Literal, final
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voters_of
+from requorum.etcd.storage.wal.fork import Fork
 from requorum.etcd.versions import capabilities
 from requorum.facts import marker
 from requorum.facts.clients import ClientState
@@ -110,6 +111,10 @@ class HostFacts:
     """What the v2 API and its health command reported when the host was first surveyed."""
     db_only_revision: int = 0
     """The revision of a database that has no WAL; 0 if there is none, or if it was never written to."""
+    db_only_index: int = 0
+    """The consistent index of that database."""
+    forks: Mapping[str, Fork] = field(default_factory=dict)
+    """For a member that does not serve, how its WAL differs from those of the intact members, by host."""
     nearby_data: tuple[NearbyData, ...] = ()
     """The data found in `machine.near_by`. It is read only if the configured data directory has no usable data."""
     left_behind: tuple[NearbyData, ...] = ()

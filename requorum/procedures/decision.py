@@ -14,6 +14,7 @@ from requorum.backups.snapshot_file import read_users
 from requorum.decisions import UNDECIDED
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.manual_edits import check_runbook_knows_runtime
+from requorum.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.diagnosis.verdict.restart import ChosenForce
 from requorum.diagnosis.wording import lines
@@ -38,6 +39,7 @@ def give_verdict(run: Run) -> Diagnosis:
     found = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
     for procedure in procedures:
         found = procedure.knowing(found).diagnose(found)
+    found = replace(found, possible_loss=with_missing_evidence(found.possible_loss, run.survey, found.unknown_members))
     return add_client_hosts(run.inventory, run.with_diagnosis(found).survey, run.client_hosts, found)
 
 

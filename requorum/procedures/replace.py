@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from requorum import bundle
 from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import DAMAGED_MAY_HAVE_MORE, REQUESTED
+from requorum.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, REQUESTED
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
@@ -52,11 +52,13 @@ class ReplaceMembers(Repair):
         if not hosts:
             return found
         details = dict(begun.details) | {one.member: one.reason for one in found.replaced if one.member}
-        ahead = found.plan(RestartPlan).ahead
+        ahead = list(found.plan(RestartPlan).ahead)
+        # Data without a readable WAL has no member ID.
+        ahead += [one.host for one in found.replaced if one.reason in (DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE)]
         details |= {f"ahead {name}": HAS_MORE for name in ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
         loss = found.possible_loss
-        if loss and {HAS_MORE, NOT_CHOSEN, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
+        if loss and {HAS_MORE, NOT_CHOSEN, DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
             loss = replace(loss, has_replaced_writes=True)
         return replace(
             found,

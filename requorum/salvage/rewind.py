@@ -38,3 +38,16 @@ def write_rewound(base: Snapshot, revision: int, path: Path) -> None:
             b"meta": sorted((dict(buckets[b"meta"]) | {b"consistent_index": bytes(8)}).items()),
         }
         write_database(path, {**buckets, **changed})
+
+
+def write_at_index(base: Snapshot, index: int, path: Path) -> None:
+    """Write a copy of a database that claims an earlier Raft index, so that another member's WAL can continue it.
+
+    The entries that it has applied after that index must not have changed a key. Raises DataError and OSError.
+    """
+    with open(base.local_path, "rb") as file, progress.task("Copy the database", total=base.size) as task:
+        buckets = read_buckets(FileImage(file, task))
+        meta = dict(buckets[b"meta"])
+        meta[b"consistent_index"] = index.to_bytes(8, "big")
+        meta.pop(b"term", None)  # It is the term of the later entry.
+        write_database(path, {**buckets, b"meta": sorted(meta.items())})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from requorum.audit.text import plural
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
+from requorum.etcd.storage.wal.fork import Writes
 
 _NAME_BYTES = 120
 
@@ -23,6 +24,13 @@ def describe_choice(kept: str, other: str, loss: KeyLoss) -> str:
         if loss.only_kept.count:
             sentences.append(f"{other} has deleted or never had {_count(loss.only_kept)}: {_name(loss.only_kept)}.")
     return " ".join(["-", *sentences, loss.doubt]).rstrip()
+
+
+def describe_writes(kept: str, other: str, writes: Writes) -> str:
+    """Return a list item about the writes in the WAL of `other` that are lost if the data of `kept` is chosen."""
+    count = plural(writes.count, "write", grouped=True)
+    keys = f", to {_count(writes.keys)}: {_name(writes.keys)}" if writes.keys.count else ""
+    return f"- Keeping {kept} loses {count} that only the WAL of {other} has{keys}."
 
 
 def _count(keys: KeySample) -> str:

@@ -269,8 +269,13 @@ def _contradictions(first: HostFacts, second: HostFacts, *, is_newest: bool) -> 
     a, b, both = first.on_disk, second.on_disk, f"{first.name} and {second.name}"
     if second.api.is_healthy or b is None or b.error:  # Members of one quorum are compared by their hashes.
         return
+    if first.api.is_healthy and b.is_damaged:  # It will not run again, and `excess` finds what only it has.
+        return
     if a is not None and not a.error and (index := first_difference((first, a), (second, b))):
         yield f"{both} have committed different entries at index {index}."
+    fork = second.forks.get(first.name)
+    if fork and fork.is_conflict and fork.committed.count and fork.common_index < last_committed(second, b):
+        yield f"{second.name} has committed writes where the WAL of {first.name} has other entries."
     if first.name in second.unrelated_to:
         yield f"{both} have different records at the same revision."
     if first.api.is_healthy and is_newest:

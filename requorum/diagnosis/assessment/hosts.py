@@ -1,14 +1,15 @@
 """Assess each host against the kept data. The plan follows from these assessments.
 
 Invariant: data that could not be read is replaced without a decision only if the other members are known to have every
-committed write. The WAL of a faulty member still counts when the survivor is chosen.
+committed write. `excess` has compared what can be read of it. The WAL of a faulty member still counts when the survivor
+is chosen.
 
 This follows `selection` and `versions`. `verdict.survivor` never chooses a member that is found faulty here.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
@@ -32,6 +33,7 @@ REQUESTED = "It was named with `--replace`."
 CRASHES = "etcd crashes on its data."
 UNREADABLE = "Its data is damaged."
 DAMAGED_MAY_HAVE_MORE = "Its data is damaged, and may include writes that the members that stay lack."
+DAMAGED_HAS_MORE = "Its data is damaged, and has writes that the members that stay lack."
 BOOTSTRAPPED = "Its data is gone, and it has bootstrapped another cluster."
 OTHER_HISTORY = "Its data belongs to another history."
 
@@ -120,25 +122,45 @@ def without_bootstrapped(inventory: Inventory, survey: Survey) -> Survey:
     return as_fenced(survey, replace(found, others=others))
 
 
+def find_begun_replacements(inventory: Inventory, survey: Survey) -> dict[str, str]:
+    """Return why an unfinished recovery replaces a member, by host.
+
+    The fence may have cut off the service log, and a stopped member cannot be compared, so the marker has to remember.
+    """
+    recorded = recorded_details(reached_hosts(survey), REPLACE)
+    return {
+        facts.name: recorded[_hex_id(facts)]
+        for facts in reached_hosts(survey)
+        if _hex_id(facts) in recorded and facts.name != inventory.etcd.survivor
+    }
+
+
+def find_sound(inventory: Inventory, survey: Survey, ranked: Sequence[Candidate]) -> list[Candidate]:
+    """Return the candidates that could be the survivor, and that neither crash nor are to be replaced."""
+    suspect = set(find_begun_replacements(inventory, survey))
+    for facts in reached_hosts(survey):
+        if (facts.data and facts.data.crash) or inventory.host(facts.name).replace:
+            suspect.add(facts.name)
+    return [candidate for candidate in ranked if candidate.name not in suspect and not candidate.refusal]
+
+
 def assess_hosts(
     inventory: Inventory,
     survey: Survey,
     current: Sequence[HostFacts],
-    ranked: Sequence[Candidate],
+    sound: Sequence[Candidate],
     rejected: Mapping[str, str],
+    given_up: Collection[str] = (),
 ) -> list[Assessment]:
     """Assess the hosts within one history.
 
     Args:
         current: The reached hosts whose members have not been removed.
-        ranked: Their candidates for the survivor.
+        sound: The result of `find_sound`.
         rejected: Why a member is replaced although its own facts show no fault, by host.
+        given_up: The hosts that cannot start, and whose further writes the operator gives up.
     """
-    recorded = recorded_details(reached_hosts(survey), REPLACE)
-    # The fence may have cut off the log, and a stopped member cannot be compared, so the marker has to remember.
-    begun = {f.name for f in reached_hosts(survey) if _hex_id(f) in recorded and f.name != inventory.etcd.survivor}
-    suspect = {f.name for f in current if (f.data and f.data.crash) or inventory.host(f.name).replace} | begun
-    sound = [candidate for candidate in ranked if candidate.name not in suspect and not candidate.refusal]
+    begun = find_begun_replacements(inventory, survey)
 
     def assess(name: str) -> Assessment:
         facts = survey[name]
@@ -146,10 +168,13 @@ def assess_hosts(
             return Assessment(name, Standing.UNINSPECTED)
         member, data = _hex_id(facts), facts.data
         if name in begun:
-            return Assessment(name, Standing.FAULTY, member, recorded[member])
+            return Assessment(name, Standing.FAULTY, member, begun[name])
         if facts not in current:
             return Assessment(name, Standing.STALE, member)
-        if reason := _find_fault(facts, inventory, current, sound, rejected.get(name, "")):
+        reason = _find_fault(facts, inventory, current, sound, rejected.get(name, ""))
+        if name in given_up:
+            reason = DAMAGED_HAS_MORE
+        if reason:
             error = as_sentence(data.error) if data else ""
             if not error and data and data.crash:
                 said, is_predicted = data.crash.message, data.crash.is_predicted

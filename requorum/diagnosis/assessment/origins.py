@@ -41,6 +41,19 @@ def is_founder(data: DataDir) -> bool:
     return data.node_id in data.initial_members and not data.log.is_restored
 
 
+def find_blank_voters(hosts: Sequence[HostFacts]) -> list[HostFacts]:
+    """Return the members that have lost their data and then voted, if the membership has not changed since.
+
+    Such a member has forgotten what it had acknowledged, so the leader that it elected may lack committed writes.
+    """
+    found = []
+    for facts in hosts:
+        log = facts.on_disk.log if facts.on_disk else None
+        if log and log.blank_vote_term and all(change.term < log.blank_vote_term for change in log.conf_changes):
+            found.append(facts)
+    return found
+
+
 def is_blank(facts: HostFacts) -> bool:
     """Return whether the whole WAL shows no write, except those that Kubernetes makes by itself."""
     data = facts.on_disk

@@ -14,6 +14,7 @@ from functools import partial
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.choices import describe_choice
+from requorum.diagnosis.assessment.excess import has_more_writes
 from requorum.diagnosis.assessment.histories import (
     History,
     find_contenders,
@@ -252,7 +253,13 @@ def _is_decided(inventory: Inventory, selection: Selection, *, is_named: bool, n
 
 
 def _propose_survivor(history: History) -> str:
-    """Return the host to name for a history. A voter is preferred, because only a voter can be forced."""
+    """Return the host to name for a history. A voter is preferred, because only a voter can be forced.
+
+    Naming it accepts the loss of what damaged data has beyond it, so such data comes first.
+    """
+    for facts in history.hosts:
+        if history.voter and is_damaged(facts) and has_more_writes(facts, history.voter):
+            return facts.name
     return (history.voter or history.best).name
 
 
@@ -339,7 +346,8 @@ def _recommend(inventory: Inventory, histories: Sequence[History], keeping: part
     """Return a history that contains the others, the working quorum's if possible, or else the one with the most data."""
     undamaged = [history for history in histories if not is_damaged(history.best)] or histories
     ranked = sorted(undamaged, key=partial(_rank, inventory))
-    for history in ranked:
+    damaged = [history for history in histories if history not in undamaged]  # Keeping one takes a salvage.
+    for history in (*ranked, *damaged):
         if not keeping(history).losing:
             return history
 

@@ -129,20 +129,18 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
 
 
 def find_misplaced_data(
-    hosts: Iterable[HostFacts], inventory: Inventory, survey: Survey, revision: int = 0, max_revision: int = 0
+    hosts: Iterable[HostFacts], inventory: Inventory, survey: Survey, revision: int = 0
 ) -> list[Problem]:
     """Return the empty hosts that have something which may be newer than `revision`, unless its loss is accepted.
 
-    Args:
-        revision: The highest revision of a database that has its WAL; 0 if there is none.
-        max_revision: The highest revision that the unapplied entries of those WALs can produce.
+    That is the highest revision of a database that has its WAL, or 0 if there is none.
     """
     if revision and _is_loss_accepted(inventory):
         return []
     problems, (path, keep) = [], _propose_copy(inventory, reached_hosts(survey))
     for facts in hosts:
         if not inventory.host(facts.name).lost and _may_have_newer_data(facts, revision):
-            summary, remedy = _explain(facts, revision, max_revision)
+            summary, remedy = _explain(facts, revision)
             lose = "name its host with `--lost`" if keep else set_lost(facts.name)
             if keep:  # All hosts share this remedy, so that it is printed once.
                 remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
@@ -179,7 +177,7 @@ def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, 
             keep = Decisions(survivor=name)
     abandon = Decisions(survivor=serving.name, accept_loss=True)
     for facts in ahead:
-        summary, remedy = _explain(facts, 0, 0)
+        summary, remedy = _explain(facts, 0)
         if keep:
             remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
         elif is_written:
@@ -261,21 +259,26 @@ def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[s
 
 
 def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
-    """Return whether an empty host may have data beyond `revision`. A database without a WAL has only its revision."""
+    """Return whether an empty host may have data beyond `revision`."""
     machine = facts.machine
     return is_empty_host(facts) and (
-        bool(machine.nearby_data) or facts.db_only_revision > revision or machine.nearby_search_timed_out
+        bool(machine.nearby_data) or _has_uncompared_database(facts, revision) or machine.nearby_search_timed_out
     )
+
+
+def _has_uncompared_database(facts: HostFacts, revision: int) -> bool:
+    """Return whether a host has a database without a WAL. If a member has data, `excess` has compared the two."""
+    return bool(facts.db_only_revision) and not revision
 
 
 def _may_have_whole_data(facts: HostFacts, revision: int) -> bool:
     """Return whether a corrected setting or another search may find the member's data, so that nothing need be lost."""
     if facts.machine.nearby_data:
         return f"{facts.conf.data_dir}/member/wal" in facts.machine.nearby_data
-    return facts.db_only_revision <= revision
+    return not _has_uncompared_database(facts, revision)
 
 
-def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, str]:
+def _explain(facts: HostFacts, revision: int) -> tuple[str, str]:
     conf = facts.conf
     if f"{conf.data_dir}/member/wal" in facts.machine.nearby_data:
         summary = f"There is a WAL in {conf.data_dir}/member/wal, but none in {conf.wal_dir}."
@@ -291,16 +294,12 @@ def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, s
         if any(copy.data.unread for copy in facts.nearby_data):
             return summary, "That data could not be fetched. Check the connection and the disk (dmesg), then rerun."
         return summary, lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())
-    if facts.db_only_revision <= revision:
+    if not _has_uncompared_database(facts, revision):
         return (
             f"{_SEARCH_TIMED_OUT} Its data may have been moved there.",
             "Rerun. The second search is faster, because the directories are cached.",
         )
     summary = f"Its database is at revision {facts.db_only_revision}, but has no WAL."
-    if revision:
-        summary += f" No database with a WAL is beyond revision {revision}."
-    if max_revision > revision:
-        summary += f" With their unapplied WAL entries, they reach {max_revision} at most."
     return summary, lines(
         f"Find its WAL and put it back into {facts.conf.wal_dir}.",
         "If the WAL is gone for good and you need this database, salvage it:",

@@ -6,13 +6,15 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.histories import has_history
+from requorum.diagnosis.assessment.origins import find_blank_voters
 from requorum.diagnosis.hazards.blockers import forced_data_unavailable
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import is_half_forced, removals
 from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED, Loss
 from requorum.diagnosis.verdict.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
-from requorum.diagnosis.wording import as_sentence, lines, set_lost
-from requorum.facts.host import HostFacts
+from requorum.diagnosis.wording import as_sentence, lines, names_of, set_lost
+from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
 from requorum.facts.state.api import MemberList
 from requorum.inventory import Inventory
@@ -108,6 +110,39 @@ def loss_with_quorum(
         if f.forced_by and not is_half_forced(f)
     )
     return SINCE_FORCED if was_forced else NO_LOSS
+
+
+def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = ()) -> Loss:
+    """Return the loss, but never as "None" unless every host has shown that.
+
+    Args:
+        hostless: The names of failed members whose hosts are not in the inventory.
+    """
+    if not loss.why_none:
+        return loss
+    reached = reached_hosts(survey)
+    uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
+    gone = [facts.name for facts in reached if not has_history(facts) and not facts.db_only_revision]
+    blank_voters = find_blank_voters(reached)
+    if blank_voters and (uninspected or gone or len(blank_voters) > 1):
+        others = ", ".join(dict.fromkeys([*(facts.name for facts in blank_voters), *uninspected, *gone]))
+        text = lines(
+            f"Unknown. {names_of(blank_voters)} lost its data, and then helped to elect a leader that may have lagged.",
+            f"Any write that reached only {others} is lost.",
+        )
+        return replace(loss, known=text, why_none="")
+    if with_more := [facts for facts in reached if facts.left_behind]:
+        text = f"Unknown. Another directory on {names_of(with_more)} may have writes that the cluster lacks."
+        return replace(loss, known=text, why_none="")
+    return replace(loss, uninspected=tuple(uninspected))
+
+
+def _is_inspected(facts: HostFacts | UnreachableHost) -> bool:
+    """Return whether a host serves, has no data, or has shown how far its data goes."""
+    if isinstance(facts, UnreachableHost):
+        return False
+    data = facts.data
+    return data is None or not data.error or bool(data.db or data.log or facts.forks)
 
 
 def find_lost_survivors(inventory: Inventory, survey: Survey, current: Sequence[HostFacts]) -> dict[str, LostSurvivor]:

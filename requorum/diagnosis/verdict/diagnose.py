@@ -21,6 +21,7 @@ from typing import TypeVar
 
 from requorum.audit.text import plural
 from requorum.diagnosis import addresses
+from requorum.diagnosis.assessment.excess import Excess
 from requorum.diagnosis.assessment.histories import History
 from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing, as_fenced, assess_discarded
 from requorum.diagnosis.assessment.means import NO_MEANS, Means
@@ -105,6 +106,8 @@ class Diagnosis:
     """The members that the running cluster is to remove."""
     assessments: tuple[Assessment, ...] = ()
     """What each host has, compared with the kept data."""
+    excess: tuple[Excess, ...] = ()
+    """The writes that only members have which cannot start, if the run is refused because of them."""
     may_continue: bool = True
     """Whether the runbook may continue. If not, `problems` says why."""
     settling: bool = False
@@ -320,11 +323,14 @@ def _diagnose(hosts: Hosts) -> Diagnosis:
     assessed = tuple(hosts.assessments.values())
     unreplaced = tuple(one for one in assessed if one.standing is not Standing.FAULTY)
     if problems := first_objection(rules.EVERY_CLUSTER, hosts):
-        return replace(_unproven((), problems), assessments=unreplaced)
+        return replace(_unproven((), problems), assessments=unreplaced, excess=hosts.undecided_excess)
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_unserved(hosts)
     can_rejoin = hosts.healthy or any(not one.fault for one in hosts.candidates)
     found = replace(found, assessments=assessed if can_rejoin else unreplaced)
     found = replace(found, proof=(*found.proof, *map(str, found.replaced), *addresses.describe_moves(hosts)))
+    if found.possible_loss:
+        given_up = tuple(excess.loss for excess in hosts.excess)
+        found = replace(found, possible_loss=replace(found.possible_loss, given_up=given_up))
     found = found.refused(addresses.obstacles(hosts, found.survivor, (found.survivor, *found.joiners)))
     return _add_earlier_recoveries(found, hosts)
 
@@ -470,7 +476,9 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
     else:
         returning = f"only {intact}" if intact else "none"
         proof += (f"Quorum needs {plural(outage.quorum, 'member')}, and {returning} can come back.",)
-    choice = choose_survivor(hosts.inventory, hosts.candidates, restart.forceable_hosts(outage))
+    choice = choose_survivor(
+        hosts.inventory, hosts.candidates, restart.forceable_hosts(outage), is_behind=bool(hosts.excess)
+    )
     proof += choice.evidence
     if choice.survivor is None:
         return _unproven(proof, choice.problems)
@@ -597,7 +605,7 @@ def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...
         verdict=Verdict.RESTARTABLE,
         proof=(*proof, f"{have}, which is enough for a quorum. Do not force a new cluster."),
         survivor=plan.survivor,
-        possible_loss=Loss(plan.loss),
+        possible_loss=plan.loss,
         plans=(restart.RestartPlan(plan.ahead),),
         members=_in_order(inventory, plan.members),
         to_start=plan.to_start,

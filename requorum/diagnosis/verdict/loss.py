@@ -29,8 +29,12 @@ class Loss:
     """None unless a member is or was forced."""
     notes: str = ""
     """The sentences that follow and qualify those two."""
-    is_kept_by_quorum: bool = False
-    """The running quorum has every write of its history."""
+    why_none: str = ""
+    """Why the kept history loses nothing, in a sentence. It stands in place of the three parts above."""
+    uninspected: tuple[str, ...] = ()
+    """The hosts whose data could not be read. `why_none` then lacks their evidence."""
+    given_up: tuple[str, ...] = ()
+    """The writes that only damaged data has, with their number. That may change while clients write."""
     earlier: tuple[str, ...] = ()
     """What is lost with each survivor of an earlier recovery whose data is gone."""
     other_histories: str | None = None
@@ -46,7 +50,7 @@ class Loss:
     def stable_lines(self) -> list[str]:
         """The text without its volatile parts, as a plan records it."""
         text = str(self)
-        for part in self.volatile:
+        for part in (*self.volatile, *self.given_up):
             text = text.replace(f"\n{part}", "").replace(part, "")
         return text.splitlines()
 
@@ -55,21 +59,24 @@ class Loss:
 
     def __str__(self) -> str:
         text = lines(self.known, self.unread.value if self.unread else "", self.notes)
-        if self.is_kept_by_quorum and not self.has_replaced_writes:
-            text = "None. The cluster has quorum."
+        if self.why_none and not (self.has_replaced_writes or self.given_up):
+            text = f"None. {self.why_none}"
+            if hosts := ", ".join(self.uninspected):
+                text = f"No loss is known, but the data on {hosts} could not be read. {self.why_none}"
         if self.earlier:
             text = lines(*self.earlier, f"Further loss: {text}" if text else "")
         if self.other_histories is not None:
-            loses_nothing = not text or (self.is_kept_by_quorum and not self.earlier)
+            loses_nothing = not text or (self.why_none and not self.earlier and not self.uninspected)
             text = lines(self.other_histories, "" if loses_nothing else f"Within the kept history: {text}")
-        if self.has_replaced_writes:
-            text = lines("Writes that only the replaced members have are lost. Their data is backed up.", text)
+        if self.has_replaced_writes or self.given_up:
+            replaced = "Writes that only the replaced members have are lost. Their data is backed up."
+            text = lines(replaced, *self.given_up, text)
         if hosts := ", ".join(self.left_out):
             text += f"\nAny write that is only in the other history on {hosts} is lost. It stays in the backups."
         return text
 
 
-NO_LOSS = Loss(is_kept_by_quorum=True)
+NO_LOSS = Loss(why_none="The cluster has quorum.")
 SINCE_FORCED = Loss("No write since the forced start is lost.", Unread.UNKNOWN)
 JOIN_ROLLBACK_LOSS = Loss(
     "None from this rollback. With two voting members, each has every acknowledged write.", Unread.UNKNOWN

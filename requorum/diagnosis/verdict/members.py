@@ -10,7 +10,16 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, REQUESTED, Assessment, Standing, assess_hosts
+from requorum.diagnosis.assessment.excess import Excess, find_excess, find_kept, is_given_up
+from requorum.diagnosis.assessment.hosts import (
+    OTHER_HISTORY,
+    REQUESTED,
+    Assessment,
+    Standing,
+    assess_hosts,
+    find_begun_replacements,
+    find_sound,
+)
 from requorum.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
 from requorum.diagnosis.assessment.versions import Disagreement, find_disagreement
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
@@ -89,6 +98,16 @@ class Hosts:
     disagreement: Disagreement | None
     """What is done about healthy members that differ."""
     means: Means
+    excess: tuple[Excess, ...] = ()
+    """The writes that only members have which cannot start."""
+
+    @property
+    def undecided_excess(self) -> tuple[Excess, ...]:
+        """Those of `excess` that neither the operator nor an unfinished recovery has given up."""
+        if is_given_up(self.excess, self.inventory):
+            return ()
+        begun = find_begun_replacements(self.inventory, self.survey)
+        return tuple(excess for excess in self.excess if excess.host not in begun)
 
     def having(self, standing: Standing) -> dict[str, Assessment]:
         return {name: one for name, one in self.assessments.items() if one.standing is standing}
@@ -247,7 +266,13 @@ def classify(
         disagreement = find_disagreement(inventory, current)
         rejected = {f.name: REQUESTED for f in current if inventory.host(f.name).replace and f.api.is_healthy}
         rejected.update(disagreement.rejected if disagreement else {})
-    assessed = {one.host: one for one in (*assess_hosts(inventory, survey, current, ranked, rejected), *discarded)}
+    assessed = {assessment.host: assessment for assessment in discarded}
+    sound = find_sound(inventory, survey, ranked)
+    undiscarded = [facts for facts in current if facts.name not in assessed]
+    excess = find_excess(undiscarded, find_kept(inventory, undiscarded, sound), means.compare)
+    ahead = [member.host for member in excess if is_given_up(excess, inventory)]
+    own = assess_hosts(inventory, survey, current, sound, rejected, ahead)
+    assessed = {assessment.host: assessment for assessment in own} | assessed
     # The comparison has dealt with the data of an earlier survivor, unless that is gone.
     given_up = {name for name, one in assessed.items() if one.reason == OTHER_HISTORY and inventory.flag_accepts_loss}
     restored = find_restored_cluster(reached)
@@ -265,6 +290,7 @@ def classify(
         join_rollback=unfinished_join_rollback(current),
         disagreement=disagreement,
         means=means,
+        excess=tuple(excess),
     )
 
 

@@ -32,6 +32,7 @@ from requorum.diagnosis.preflight.stopped import (
     recorded_start,
 )
 from requorum.diagnosis.verdict.lineage import can_follow
+from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
 from requorum.diagnosis.verdict.names import Verdict
 from requorum.diagnosis.verdict.unreachable import (
@@ -49,7 +50,7 @@ from requorum.problems import REBUILD, Evidence, Problem
 _NOT_IN_THIS_RUN = (
     "`requorum recover` starts stopped members. A copy of the runbook needs test_stopped_members.py for that."
 )
-NO_LOSS = "None. The members that keep their data are a majority, so they have every committed write."
+NO_LOSS = Loss(why_none="The members that keep their data are a majority, so they have every committed write.")
 
 
 @dataclass(frozen=True)
@@ -64,7 +65,7 @@ class Restart:
     removals: tuple[Member, ...]
     problems: list[Problem]
     ahead: tuple[str, ...]
-    loss: str
+    loss: Loss
 
 
 @dataclass(frozen=True)
@@ -201,9 +202,9 @@ def _choose_survivor(hosts: Hosts, in_order: list[HostFacts]) -> str:
     return survivor.name
 
 
-def _describe_loss(ahead: Mapping[str, str], members: list[HostFacts], quorum: int) -> str:
+def _describe_loss(ahead: Mapping[str, str], members: list[HostFacts], quorum: int) -> Loss:
     gaps = [f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()]
-    return lines(lines(*gaps), _describe_copies(members, quorum)) or NO_LOSS
+    return Loss(lines(*gaps, _describe_copies(members, quorum))) or NO_LOSS
 
 
 def check_forceable(outage: Outage) -> list[Problem]:

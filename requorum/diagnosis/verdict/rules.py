@@ -12,7 +12,9 @@ from dataclasses import replace
 from typing import TypeVar
 
 from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.excess import ask_about_excess
 from requorum.diagnosis.assessment.histories import has_history
+from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.diagnosis.assessment.selection import is_loss_accepted
@@ -153,6 +155,15 @@ def data_not_read(hosts: Hosts) -> list[Problem]:
         for facts in hosts.reached
         if facts.data is not None and facts.data.unread
     ]
+
+
+def damaged_member_ahead(hosts: Hosts) -> list[Problem]:
+    """Refuse to continue without the readable writes of a member that cannot start, until the operator has chosen."""
+    if not hosts.undecided_excess:
+        return []
+    emptied = [facts for facts in hosts.current if not hosts.healthy and facts.name in hosts.having(Standing.EMPTY)]
+    voters = [facts for facts in emptied if not facts.db_only_revision]
+    return [*emptied_voter_problems(voters), ask_about_excess(hosts.undecided_excess, hosts.inventory)]
 
 
 def empty_control_plane(hosts: Hosts) -> list[Problem]:
@@ -417,7 +428,6 @@ def data_in_wrong_place(outage: Outage) -> list[Problem]:
         outage.hosts.inventory,
         outage.survey,
         max(c.revision for c in ranked),
-        max(c.max_revision for c in ranked),
     )
 
 
@@ -570,7 +580,12 @@ BEFORE_ASSESSMENT: Sequence[Rule[Hosts]] = (
 )
 """Applied first, to all hosts. The first objection makes the verdict UNPROVEN."""
 
-EVERY_CLUSTER: Sequence[Rule[Hosts]] = (empty_control_plane, fenced_by_unknown_recovery, earlier_survivor_lost)
+EVERY_CLUSTER: Sequence[Rule[Hosts]] = (
+    damaged_member_ahead,  # before any rule whose remedy declares that host lost
+    empty_control_plane,
+    fenced_by_unknown_recovery,
+    earlier_survivor_lost,
+)
 """Applied to the kept history, as all later rules are. The first objection makes the verdict UNPROVEN."""
 
 ONE_QUORUM: Sequence[Rule[Hosts]] = (member_lists_differ,)

@@ -25,7 +25,7 @@ from datetime import datetime, timezone
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
 from requorum.diagnosis.verdict.loss import Loss, Unread
-from requorum.diagnosis.wording import Routine, acceptance, lines, rerun_with, salvage_command, selection
+from requorum.diagnosis.wording import Routine, acceptance, lines, rerun_with, selection
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.facts.host import HostFacts
@@ -180,8 +180,13 @@ def _best(among: Sequence[Candidate]) -> Candidate:
     return max(among, key=lambda c: c.rank)
 
 
-def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: Collection[str]) -> Choice:
-    """Choose among `ranked`, which must not be empty. Only the hosts in `intact`, those of voters, are eligible."""
+def choose_survivor(
+    inventory: Inventory, ranked: Sequence[Candidate], intact: Collection[str], *, is_behind: bool = False
+) -> Choice:
+    """Choose among `ranked`, which must not be empty. Only the hosts in `intact`, those of voters, are eligible.
+
+    `is_behind` says that damaged data has more writes, which the operator has given up.
+    """
     eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
     refusals = _describe_refusals(ranked)
     demanded = _find_demanded(inventory, ranked)
@@ -195,7 +200,7 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
     is_loss_accepted = inventory.flag_or_key_accepts_loss and bool(inventory.etcd.survivor)
     if _is_behind(chosen, ranked) and not is_loss_accepted:
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
-    return _explain_choice(inventory, chosen, eligible, ranked)
+    return _explain_choice(inventory, chosen, eligible, ranked, is_behind=is_behind)
 
 
 def _find_demanded(inventory: Inventory, ranked: Sequence[Candidate]) -> Candidate | None:
@@ -244,7 +249,12 @@ def _is_behind(chosen: Candidate, ranked: Sequence[Candidate]) -> bool:
 
 
 def _explain_choice(
-    inventory: Inventory, chosen: Candidate, eligible: Sequence[Candidate], ranked: Sequence[Candidate]
+    inventory: Inventory,
+    chosen: Candidate,
+    eligible: Sequence[Candidate],
+    ranked: Sequence[Candidate],
+    *,
+    is_behind: bool,
 ) -> Choice:
     """Return the choice of this survivor, with the evidence for it and what it loses."""
     lacks = _describe_unkeepable(chosen, ranked)
@@ -252,6 +262,8 @@ def _explain_choice(
         shortfall = _describe_shortfall(chosen, _best(ranked))
         lacks = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", lacks)
         reason = f"The operator has selected it and accepts the loss. {shortfall}"
+    elif is_behind:
+        reason = "Only damaged data has more writes, and the operator accepts their loss."
     elif lacks:
         reason = "No candidate can keep more data."
     else:
@@ -325,10 +337,12 @@ def _survivor_behind(
         recommended = Decisions(survivor=best_eligible.name, accept_loss=not complete)
         options.append(f"To use {best_eligible.name}, {rerun_with(recommended)}. {gain}")
     if newest.refusal and chosen.revision < newest.revision:
-        options += [
-            f"To keep the data of {newest.name} (revision {newest.revision}), salvage it:",
-            salvage_command(),
-        ]
+        salvage = Decisions(survivor=newest.name, accept_loss=True)
+        options.append(
+            f"To keep the data of {newest.name} (revision {newest.revision}) by a salvage, {rerun_with(salvage)}."
+        )
+        if best_eligible.revision < newest.revision:
+            recommended = salvage
     options.append(
         f"To use {chosen.name} anyway, {rerun_with(anyway)}. "
         "What it lacks is then lost. The data of the other members is moved aside and kept."

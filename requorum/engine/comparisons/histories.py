@@ -82,6 +82,8 @@ class HistoryComparison:
 
     def _other_data(self, survivor: HostFacts, other: HostFacts) -> str:
         """Return why data other than v3 keys may be lost; empty if none can be."""
+        if other.data and other.data.error:
+            return f"The files on {other.name} are damaged, so only its database was compared."
         if other.enables_v2 and has_v2_data(self._remotes[other.name], other):
             return f"{other.name} has v2 keys, which were not compared."
         return "" if self._users(survivor) == self._users(other) else "Their users or roles differ."

@@ -25,7 +25,7 @@ from requorum.engine.roles import CONTROL_NODE
 from requorum.remote.atomic_file import atomic_file
 from requorum.salvage.reading.etcdctl_output import escape
 from requorum.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
-from requorum.salvage.reading.source import Source, open_source
+from requorum.salvage.reading.source import Source, open_remains, open_source
 
 KEYS_IN_REPORT = 200
 """How many keys of each kind the journal and the report have. The file has all of them."""
@@ -60,7 +60,7 @@ def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData) ->
     for record in records:
         run.journal.add(record)
     for record in merge_alike(records):
-        topic: NoteTopic = "manual-task" if is_chosen and record.command else ""
+        topic: NoteTopic = "manual-task" if is_chosen and (record.only_count or record.changed_count) else ""
         run.journal.add(Noted(run.step, CONTROL_NODE, _describe(record, run.folder), topic))
 
 
@@ -77,7 +77,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
     counts = Counter[str]()
     first: dict[str, list[str]] = {ONLY_DISCARDED: [], CHANGED: []}
     with atomic_file(run.folder / name) as file:
-        with open_source(copy, ()) as discarded:
+        with open_remains(copy) as discarded:
             sides = Sides(kept, discarded)
             for sign, key in sides.differences():
                 if sign not in first:
@@ -94,7 +94,10 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
             f"# {counts[ONLY_DISCARDED]} only in the old data of {member} ({ONLY_DISCARDED}), "
             f"{counts[CHANGED]} with another value there ({CHANGED}). {sides.doubt}".rstrip().encode()
         )
-        file.write(f"\n# To read that data, or with a prefix in place of '' a part of it:\n#   {get}\n".encode())
+        if discarded.has_only_wal:
+            get = ""  # `get` needs a database.
+        reading = f"# To read that data, or with a prefix in place of '' a part of it:\n#   {get}\n" if get else ""
+        file.write(f"\n{reading}".encode())
         require_room(run.folder, 0)
     return KeysDiscarded(
         hosts=(member,),
@@ -118,13 +121,13 @@ def _describe(record: KeysDiscarded, folder: Path) -> str:
     subject = f"The old data of {', '.join(record.hosts)}"
     if not record.file:
         return f"{subject} has no list of discarded keys. {record.doubt}"
-    if not record.command:
+    if not (record.only_count or record.changed_count):
         return f"{subject} shows no key or value that the kept data lacks. {record.doubt}".rstrip()
     only = plural(record.only_count, "key", grouped=True)
     return lines(
         f"{subject} has {only} that the kept data lacks, and {record.changed_count:,} with another value.",
         record.doubt,
-        "To see their names, and to read that data:",
+        "To see their names, and to read that data:" if record.command else "To see their names:",
         command(invocation.join(["cat", str(folder.absolute() / record.file)])),
-        command(record.command),
+        record.command and command(record.command),
     )

@@ -1,18 +1,20 @@
 """Read what tells a cluster that emptied hosts have bootstrapped from the original one. Changes nothing.
 
 The survey does not read the disks of healthy members. Here they are read if the responses leave a doubt, and if the
-hosts have separate histories or one of the WALs is still short enough to begin with a bootstrap.
+hosts have separate histories, a member's data is damaged, or a WAL is still short enough to begin with a bootstrap.
 """
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations
 
+from requorum.diagnosis.assessment.excess import has_unusable_data, stored_revision
 from requorum.diagnosis.assessment.histories import find_contenders, group_by_history
-from requorum.diagnosis.assessment.origins import is_founder, is_restored
+from requorum.diagnosis.assessment.origins import is_founder, is_restored, revision_of
+from requorum.engine.survey.forks import with_forks
 from requorum.engine.survey.member_data import SEGMENTS, read_data, read_settled
 from requorum.etcd.storage.backend import Db, DbMember, read_record
 from requorum.etcd.storage.data_dir import DataDir, unreadable
@@ -26,7 +28,33 @@ from requorum.threads import map_concurrently
 def read_histories(
     remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
 ) -> dict[str, HostFacts]:
-    """Return the facts with `live_data` and `unrelated_to` filled in where needed. `read` reads a data directory."""
+    """Return the facts with `live_data`, `unrelated_to` and `forks` filled in where needed. `read` reads a data directory."""
+    compared = {name: _with_last_record_compared(remotes, facts, reached.values()) for name, facts in reached.items()}
+    return with_forks(remotes, _with_live_data(remotes, compared, read))
+
+
+def _with_last_record_compared(
+    remotes: Mapping[str, Remote], facts: HostFacts, hosts: Iterable[HostFacts]
+) -> HostFacts:
+    """Note which members have reached the revision of a member that does not serve, but with other writes.
+
+    `find_unrelated` compares the intact members that are stopped.
+    """
+    revision = stored_revision(facts)
+    unrelated = set(facts.unrelated_to)
+    for other in hosts:
+        is_intact = other.data is not None and not other.data.is_damaged
+        is_compared = other.api.is_healthy or (is_intact and has_unusable_data(facts))
+        if is_compared and 1 < revision <= revision_of(other):
+            own, theirs = ((remotes[one.name], one.conf.snap_dir) for one in (facts, other))
+            if have_common_record(own, revision, theirs) is False:
+                unrelated.add(other.name)
+    return replace(facts, unrelated_to=frozenset(unrelated))
+
+
+def _with_live_data(
+    remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
+) -> dict[str, HostFacts]:
     found = {name: replace(facts, live_data=None) for name, facts in reached.items()}
     healthy = [facts for facts in found.values() if facts.api.is_healthy]
     hosts = list(found.values())
@@ -37,9 +65,8 @@ def read_histories(
     unheard = {member.id for facts in healthy for member in facts.members if not member.client_urls}
     has_new_cluster |= any(f.data and f.data.node_id in unheard and not f.data.unwritten for f in hosts)
     is_split = len(group_by_history(find_contenders(hosts))) > 1
-    if not (
-        is_split or has_new_cluster or any(map_concurrently(lambda f: _has_short_wal(remotes[f.name], f), healthy))
-    ):
+    is_needed = is_split or has_new_cluster or any(map(has_unusable_data, hosts))
+    if not (is_needed or any(map_concurrently(lambda f: _has_short_wal(remotes[f.name], f), healthy))):
         return found
 
     def with_live_data(facts: HostFacts) -> HostFacts:
@@ -83,19 +110,18 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
     """Return whether a member with data is outside the quorum, or the healthy members' responses do not fit together.
 
     Within one cluster an entry adds at most one revision. A member that is applying entries may also raise a doubt.
-    So does a kubeadm cluster with a failed voter or with only one, because an emptied node may have made its quorum.
+    So does a failed voter, or a kubeadm cluster with only one, because an emptied member may have made the quorum.
     """
     healthy = [facts.api for facts in reached if facts.api.is_healthy]
     lists = {frozenset(m.id for m in api.members.members) for api in healthy if api.members is not None}
-    voters = [
-        len(f.api.members.voters) for f in reached if f.advisor.implies_control_plane and f.api.members is not None
-    ]
+    voters = {facts.name: len(facts.api.members.voters) for facts in reached if facts.api.members is not None}
     pairs = combinations([api.status for api in healthy if api.status is not None], 2)
     return (
         any(facts.data is not None and not facts.data.empty for facts in reached)
         or len(lists) > 1
         or len({api.status.member_id for api in healthy if api.status}) < len(healthy)
-        or any(count == 1 or count > len(healthy) for count in voters)
+        or any(count > len(healthy) for count in voters.values())
+        or any(facts.advisor.implies_control_plane and voters.get(facts.name) == 1 for facts in reached)
         or any(abs(a.revision - b.revision) > abs(a.raft_index - b.raft_index) for a, b in pairs)
     )
 

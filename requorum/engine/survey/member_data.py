@@ -180,10 +180,17 @@ def has_unapplied_kubernetes_write(remote: Remote, facts: HostFacts, data: DataD
 
 
 def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDigests | None:
-    """Return `read_digests` for a member without quorum. Raises DataError and RemoteError."""
+    """Return `read_digests` for a member without quorum. Raises DataError and RemoteError.
+
+    If its WAL is missing or does not fit its database, only the database is read.
+    """
     data = facts.data
-    if data is None or data.error or data.log is None:
+    if not (data.db if data else facts.db_only_revision):
         raise DataError(f"on {facts.name}, {data.description if data else 'there is no data'}")
+    if data is None or data.error or data.log is None:
+        database = f"{facts.conf.snap_dir}/db"
+        with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
+            return read_digests(FileImage(file), (), facts.machine.etcd_version, revision)
     with (
         _unapplied(remote, facts, data, data.log.last_index, may_vote=True) as found,
         temp_directory() as directory,

@@ -15,7 +15,6 @@ from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, 
 from requorum.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.verdict.members import may_join
 from requorum.diagnosis.verdict.restart import NO_LOSS
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
@@ -143,7 +142,7 @@ class CertificateRepair(Repair):
             verdict=Verdict.RESTARTABLE,
             proof=("No member accepts a new connection, but etcd keeps writing, so the cluster has quorum.",),
             survivor=members[0],
-            possible_loss=Loss(NO_LOSS),
+            possible_loss=NO_LOSS,
             members=members,
             to_start=members,
             missing=tuple(name for name in hosts if name not in members),

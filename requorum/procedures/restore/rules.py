@@ -111,7 +111,7 @@ def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> Diagn
     found = _roles(hosts, restore, members, marker.survivor if marker.survivor in members else members[0], proof)
     if cluster.has_started:  # Its members must not be fenced again.
         others = tuple(name for name in found.others if name not in members)
-        return replace(found, others=others, possible_loss=Loss(_usual_loss(snapshot)))
+        return replace(found, others=others, possible_loss=_usual_loss(snapshot))
     # The old cluster may have continued, or a host may have come back, since the first run.
     with_old_data = [facts for facts in hosts.reached if facts.cluster_id != restore.cluster_id]
     return _weigh_losses(found, hosts, with_old_data, snapshot)
@@ -167,7 +167,7 @@ def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], 
     losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
     if not losses and (not in_replay or inventory.flag_or_key_accepts_loss):
-        return replace(roles, possible_loss=Loss(_usual_loss(snapshot)))
+        return replace(roles, possible_loss=_usual_loss(snapshot))
     if inventory.flag_or_key_accepts_loss:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in found.items() if texts)
@@ -196,11 +196,13 @@ def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], 
     return refusal(problem, proof=roles.proof)
 
 
-def _usual_loss(snapshot: Snapshot) -> str:
+def _usual_loss(snapshot: Snapshot) -> Loss:
     """Return the loss if no host has data beyond the snapshot."""
     if snapshot.replayed is None:
-        return _SINCE_SNAPSHOT
-    return lines(*snapshot.replayed.losses) or "None. The result has every write that the members' files record."
+        return Loss(_SINCE_SNAPSHOT)
+    if snapshot.replayed.losses:
+        return Loss(lines(*snapshot.replayed.losses))
+    return Loss(why_none="The result has every write that the members' files record.")
 
 
 def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:

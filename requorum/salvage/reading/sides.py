@@ -17,7 +17,7 @@ from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.facts.shell import PROBE
 from requorum.remote import RemoteError
 from requorum.salvage.reading.pairing import Side, compare
-from requorum.salvage.reading.source import Source, open_source
+from requorum.salvage.reading.source import Source, open_remains, open_source
 
 ONLY_DISCARDED = "-"
 CHANGED = "~"
@@ -35,12 +35,15 @@ class Sides:
         """Yield the sign and name of each key that differs, in etcd's order. Raises DataError and OSError."""
         probe = PROBE.encode()
         for sign, key in compare(self.discarded, self.kept):
-            if not key.startswith(probe):
+            is_unknown = sign == ONLY_KEPT and self.discarded.source.has_only_wal
+            if not (is_unknown or key.startswith(probe)):
                 yield sign, key
 
     @property
     def doubt(self) -> str:
         """Why the differences may be incomplete; empty if both sides were read to their end."""
+        if self.discarded.source.has_only_wal:
+            return "Its database cannot be read, so only the writes in its WAL were compared. Some may have failed."
         if self.kept.source.damage or self.discarded.source.damage:
             return "Some files are damaged, so the comparison may be incomplete."
         if self.kept.wal.unapplied or self.discarded.wal.unapplied:
@@ -61,7 +64,7 @@ def measure_loss(kept: Path, discarded: Path) -> KeyLoss:
     loss = KeyLoss()
     samples = {ONLY_DISCARDED: loss.only_discarded, CHANGED: loss.changed, ONLY_KEPT: loss.only_kept}
     try:
-        with open_source(kept, ()) as kept_source, open_source(discarded, ()) as discarded_source:
+        with open_source(kept, ()) as kept_source, open_remains(discarded) as discarded_source:
             sides = Sides(kept_source, discarded_source)
             for sign, key in sides.differences():
                 samples[sign].add(key)

@@ -45,6 +45,8 @@ class Source:
     """None if the entries begin with the first one of an empty cluster."""
     entries: Stretch = field(default_factory=Stretch)
     is_rescued: bool = False
+    has_only_wal: bool = False
+    """No database could be read, so only the keys that the entries write are known."""
     may_have_more_revisions: bool = True
     """The inputs may have another base, from which other revisions can be reached."""
     damage: list[str] = field(default_factory=list)
@@ -105,6 +107,32 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
                 raise SnapshotError(replace(error.problem, summary=summary, remedy=remedy)) from None
         if source.is_rescued:
             _doubt_uncommitted(source, newest, commit)
+        yield source
+
+
+@contextmanager
+def open_remains(path: Path) -> Iterator[Source]:
+    """Yield the newest data in a path, or else a WAL that has lost its database. Raises like `open_source`."""
+    with ExitStack() as files:
+        try:
+            source = files.enter_context(open_source(path, ()))
+        except SnapshotError:
+            inputs = files.enter_context(open_inputs([path], ()))
+            found = max((inspect_input(given, files) for given in inputs), key=lambda member: member.last)
+            if not found.stretches:
+                raise
+            source = Source(
+                label=found.source.label,
+                cluster_id=found.cluster_id,
+                member_id=found.member_id,
+                term=found.last[0],
+                version="",
+                inputs=inputs,
+                advice=_advice_for(path, ""),
+                commit=found.stretches[-1].commit,
+                entries=Stretch(tuple(part for stretch in found.stretches for part in stretch.parts)),
+                has_only_wal=True,
+            )
         yield source
 
 

@@ -9,7 +9,8 @@ from typing import NamedTuple
 from requorum import progress
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.mvcc import KeyRange
-from requorum.etcd.storage.requests import Delete, possible_writes, read_request
+from requorum.etcd.storage.protobuf import encode
+from requorum.etcd.storage.requests import Delete, Put, Revoke, possible_writes, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.storage.wal_records import RecordingKeyspace
 from requorum.etcd.storage.writer import read_releases
@@ -51,6 +52,9 @@ class WalChanges:
         source = self._source
         if not source.entries:
             return
+        if source.has_only_wal:
+            yield from self._guess()
+            return
         try:
             yield from self._replay()
         except DataError as error:
@@ -85,6 +89,29 @@ class WalChanges:
                     yield Change(revision, key, record)
                 else:
                     self.uncommitted[key] = revision
+
+    def _guess(self) -> Iterator[Change]:
+        """Yield every change that the entries can make. Without a database, no condition can be evaluated."""
+        leases: dict[bytes, int] = {}
+        for entry in self._source.entries:
+            if entry.type:
+                continue
+            request = read_request(entry.data)
+            for write in possible_writes(request):
+                if isinstance(write, Put):
+                    if write.key in self._keys and not write.keeps_value:
+                        leases[write.key] = write.lease
+                        yield Change(0, write.key, encode(write.key, 0, 0, 0, write.value))
+                    continue
+                if isinstance(request, Revoke):
+                    deleted = [key for key, lease in leases.items() if lease == request.lease]
+                elif write.end:
+                    deleted = [key for key in leases if key in KeyRange(write.key, write.end)]
+                else:
+                    deleted = [write.key] if write.key in leases else []
+                for key in deleted:
+                    del leases[key]
+                    yield Change(0, key, b"")
 
     def _note_unapplied(self, entries: Stretch) -> None:
         for entry in entries:

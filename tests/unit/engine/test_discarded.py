@@ -149,6 +149,25 @@ def test_the_last_write_in_a_separate_wal_is_listed_and_can_be_read(run: Run, tm
     assert b"/last\nhunter4\n" in paste(record.command)
 
 
+def test_the_writes_of_a_wal_without_its_database_are_listed(run: Run, tmp_path: Path) -> None:
+    wal = Writer()
+    puts = ((b"/same", b"1"), (b"/changed", b"2"), (b"/deleted", b"3"), (b"/last", b"4"))
+    for index, (key, value) in enumerate(puts, 500):
+        wal.entry(index, 2, text_field(4, text_field(1, key) + text_field(2, value)))
+    wal.entry(504, 2, text_field(5, text_field(1, b"/deleted")))
+    wal.state(2, commit=504)
+    segment = tmp_path / "old/member/wal" / f"{3:016x}-{500:016x}.wal"
+    segment.parent.mkdir(parents=True)
+    segment.write_bytes(wal.content + bytes(4096))
+    data = FakeData(tmp_path, {})
+    data.copies = lambda member: [tmp_path / "old"]
+    list_discarded(run, ["a"], data)
+    [record] = recorded(run, KeysDiscarded)
+    assert (record.only, record.changed, record.command) == (("/last",), ("/changed",), "")
+    [note] = recorded(run, Noted)
+    assert "has 1 key that the kept data lacks" in note.text
+
+
 def test_one_comparison_gives_the_cost_of_both_choices(tmp_path: Path) -> None:
     kept = database(tmp_path / "kept.db", KEPT)
     old = database(tmp_path / "old.db", OLD)

@@ -29,6 +29,12 @@ def test_a_seed_always_draws_the_same() -> None:
     assert draw(70) != draw(10)
 
 
+def test_each_kind_of_damage_is_drawn_beside_a_lagging_member():
+    drawn = [set(draw(seed).faults) - {"empty", "off"} for seed in range(1, 121)]
+    for damage in ("no-db", "no-wal", "no-snap", "zero-db", "short-db", "no-meta", "wal-crc"):
+        assert {damage, "lagging"} in drawn
+
+
 @pytest.mark.parametrize("first", [1, 1000])
 def test_sixty_seeds_have_every_fault(first: int) -> None:
     drawn = [draw(seed) for seed in range(first, first + 60)]
@@ -48,7 +54,7 @@ def test_every_situation_is_valid_and_keeps_the_keys() -> None:
     drawn = [draw(seed) for seed in range(1000)]
     for one in drawn:
         one.spec.validate()
-        assert one.is_all_restored or set(one.voters) & set(WITH_KEYS)
+        assert one.is_all_restored or set(one.voters) & set(WITH_KEYS) or one.needs_lagging_member
         assert len(one.describe().splitlines()) == 1 + one.spec.members
     sizes = Counter(one.spec.members for one in drawn)
     assert set(sizes) == {1, 2, 3, 4, 5}

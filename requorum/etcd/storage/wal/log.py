@@ -85,6 +85,9 @@ class Log:
     """The index and term of each snapshot above the commit index. etcd uses one once the commit index reaches it."""
     empty_vote_term: int = 0
     """The last term in which the member voted before it had any entry or snapshot; 0 if the segments show no such vote."""
+    blank_vote_term: int = 0
+    """The term in which it voted for another member while it had at most the bootstrap entries, although the cluster
+    had had a leader; 0 if the segments show no such vote. A member that has lost its data votes that way."""
     is_restored: bool = False
     """The segments have a snapshot of term 1, which only `snapshot restore` writes. The first leader's term is 2."""
     snapshots: frozenset[tuple[int, int]] = frozenset()
@@ -182,6 +185,8 @@ class LogReader:
         self._metadata = Message()
         self._crc: int | None = None
         self._is_empty, self._empty_vote_term = False, 0
+        self._is_blank = False  # No leader has sent it anything yet.
+        self._blank_vote_term = 0
         self._snapshots: set[tuple[int, int]] = set()
 
     def read(self, segments: Sequence[tuple[str, Content]], visit: Visitor | None = None) -> tuple[Log, Entries]:
@@ -205,6 +210,7 @@ class LogReader:
             sequence, index = _parse_name(ordered[0][0])
             self._replay = Replay(before=max(0, index - 1), oldest=sequence == 0, above=self.above)
             self._is_empty = sequence == 0
+            self._is_blank = sequence == 0
         while True:
             name, content = ordered[self._position]
             is_newest = self._position == len(ordered) - 1
@@ -244,6 +250,7 @@ class LogReader:
             end=end,
             unconfirmed=tuple(replay.unconfirmed),
             empty_vote_term=self._empty_vote_term,
+            blank_vote_term=0 if self._is_blank else self._blank_vote_term,
             is_restored=any(term == 1 for _, term in self._snapshots),
             snapshots=frozenset(self._snapshots),
             read_from=_parse_name(ordered[0][0])[1],
@@ -272,6 +279,10 @@ class LogReader:
             if kind == ENTRY:
                 index, term, kind, data = read_entry(data)
                 self._is_empty = False
+                if self._is_blank and term > 1:
+                    self._is_blank = False
+                    if term >= self._blank_vote_term:  # It has voted for the cluster's first leader.
+                        self._blank_vote_term = 0
                 replay.entry(index, term, kind, data, base | at)
                 if visit is not None:
                     visit(index, term, kind, data)
@@ -280,12 +291,15 @@ class LogReader:
                 replay.commit_to(commit)
                 if self._is_empty and vote and not commit:
                     self._empty_vote_term = term
+                if self._is_blank and vote not in (0, self._metadata.number(1)):
+                    self._blank_vote_term = term
             elif kind == METADATA:
                 self._metadata = _same_member(name, self._metadata, parse(data))
             elif kind == SNAPSHOT:
                 message = parse(data)
                 replay.snapshot_at(message.number(1), message.number(2))
                 self._is_empty = self._is_empty and not message.number(1)
+                self._is_blank = self._is_blank and not message.number(1)
                 self._snapshots.add((message.number(1), message.number(2)))
             else:
                 raise DataError(f"{name}: expected a record of type 1 to 5, found type {kind}")

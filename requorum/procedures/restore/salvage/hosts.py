@@ -12,6 +12,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.diagnosis.assessment.origins import revision_of
 from requorum.engine.survey import wal_cache
 from requorum.engine.survey.member_data import fetch_database
 from requorum.etcd.snapshot import Snapshot
@@ -33,6 +34,7 @@ from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.salvage.advice import RECOVERY
 from requorum.salvage.bases import Base, Bases, Member
+from requorum.salvage.rewind import write_at_index
 from requorum.salvage.voters import Voters, read_voters
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 from requorum.threads import map_concurrently
@@ -47,6 +49,7 @@ class HostProvider:
     Args:
         runs: The directory that contains this cluster's runs.
         given: The snapshot that the operator named. The WALs of its members are used even if they ran elsewhere.
+        left_out: The hosts with another history. Their databases are used only as they were before it began.
     """
 
     def __init__(
@@ -56,10 +59,11 @@ class HostProvider:
         hosts: Sequence[HostFacts],
         runs: Path,
         given: Snapshot | None,
+        left_out: Sequence[HostFacts] = (),
     ) -> None:
         self.inventory, self.remotes, self.hosts, self.runs, self.cleanup = inventory, remotes, hosts, runs, ExitStack()
         self.members: Sequence[Member] = [_member_of(facts) for facts in hosts]
-        self.bases: Bases = _HostBases(self)
+        self.bases: Bases = _HostBases(self, left_out)
         self.wals: Wals = _HostWals(self, given.member_ids if given else frozenset())
         self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
         self.advice, self.preferred = RECOVERY, inventory.decisions.survivor
@@ -93,9 +97,24 @@ def _member_of(facts: HostFacts) -> Member:
     )
 
 
+def _find_shared_bases(hosts: Sequence[HostFacts], left_out: Sequence[HostFacts]) -> dict[Base, HostFacts]:
+    """Return the databases of left-out members that no client has written to since their WAL left that of a host.
+
+    A WAL that has lost its own database can continue one of them.
+    """
+    bases = {}
+    for other in left_out:
+        forks = [facts.forks[other.name] for facts in hosts if other.name in facts.forks]
+        shared = [fork.common_index for fork in forks if not fork.other_writes.count]
+        if any(shared) and revision_of(other) > 1:
+            bases[Base(f"{other.name}:{other.conf.snap_dir}/db", min(filter(None, shared)), revision_of(other))] = other
+    return bases
+
+
 class _HostBases(Bases):
-    def __init__(self, provider: HostProvider) -> None:
+    def __init__(self, provider: HostProvider, left_out: Sequence[HostFacts]) -> None:
         super().__init__(provider.cleanup)
+        self._shared = _find_shared_bases(provider.hosts, left_out)
         self._inventory, self._remotes, self._hosts = provider.inventory, provider.remotes, provider.hosts
         self._runs, self._has_asked_bucket = provider.runs, False
         self._files: dict[Base, Path] = {}
@@ -112,7 +131,7 @@ class _HostBases(Bases):
             near_data = pool.map(self._search_near_data, self._hosts)
             found = search_backups(self._inventory, (self._remotes[one.name] for one in self._hosts), self._runs)
             found += [one for some in near_data for one in some]
-        return self._as_bases(found)
+        return [*self._as_bases(found), *self._shared]
 
     def add_bucket(self) -> bool:
         """Add the backups in S3 to `copies`, and return whether that has brought new bases or a failure to report."""
@@ -134,9 +153,24 @@ class _HostBases(Bases):
         ]
 
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
+        if base in self._shared:
+            return self._fetch_shared(base, self._shared[base], copy)
         if base.owner:
             return self._fetch_snapshot(base.owner.name, base.source, copy)
         return self._fetch_copy(base, copy)
+
+    def _fetch_shared(self, base: Base, facts: HostFacts, copy: ExitStack) -> Snapshot | str:
+        """Return a left-out member's database as it was at the last entry that both histories have."""
+        is_serving = facts.api.is_healthy
+        found = self._fetch_snapshot(facts.name, base.source, copy) if is_serving else self._fetch_copy(base, copy)
+        if isinstance(found, str) or found.consistent_index <= base.index:
+            return found
+        path = copy.enter_context(temp_directory()) / "db"
+        try:
+            write_at_index(found, base.index, path)
+        except DataError as error:
+            return f"The database {base.source} is damaged: {error}."
+        return replace(read_file(path, base.source), modified_at=None)
 
     def _fetch_snapshot(self, host: str, source: str, copy: ExitStack) -> Snapshot | str:
         """Ask a serving member for its database, because a copy of the file could be torn."""

@@ -56,7 +56,8 @@ class SalvageProcedure(RestoreProcedure):
         return self._begin(ordinary, asked, None)
 
     def _begin(self, ordinary: Callable[[], Diagnosis], asked: Replayed, given: Snapshot | None) -> Diagnosis:
-        run, apart = self.run, () if asked.to_revision else ordinary().other_cluster
+        run = self.run
+        apart = () if asked.to_revision else salvage.find_left_out(ordinary(), list(run.reached.values()))
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
         if problems and not asked.to_revision and not salvage.is_chosen(ordinary(), run.inventory):
             named = {problem.host for problem in problems if problem.host}
@@ -73,7 +74,14 @@ class SalvageProcedure(RestoreProcedure):
             found = refusal(error.problem)
         found = found.with_plan(replace(found.plan(RestorePlan), is_salvage=True))
         loss = found.possible_loss
-        return replace(found, possible_loss=loss and replace(loss, left_out=tuple(apart)))
+        if loss and not asked.to_revision:
+            overtaken = tuple(dict.fromkeys(one.opposite_loss for one in ordinary().excess if one.opposite_loss))
+            # The loss already names the members that serve.
+            others = [
+                name for name in apart if name in ordinary().other_cluster or not run.reached[name].api.is_healthy
+            ]
+            loss = replace(loss, left_out=tuple(others), given_up=overtaken)
+        return replace(found, possible_loss=loss)
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> Diagnosis | None:
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""
@@ -123,7 +131,7 @@ class SalvageProcedure(RestoreProcedure):
                 return "A new cluster is to start from the keys that can be rescued from the damaged data."
             if replayed.to_revision:
                 return "A new cluster is to start at the requested revision."
-            return "No member can start from its own files. A new cluster is to start from the salvaged data."
+            return "No member can start with the newest data. A new cluster is to start from the salvaged data."
         return super().explain_verdict()
 
     def explain_refusal(self) -> str:

@@ -172,7 +172,8 @@ class Replayer:
     ) -> Sources:
         run = self._run
         hosts = [facts for name, facts in run.reached.items() if name not in without]
-        provider = HostProvider(inventory or run.inventory, run.remotes, hosts, run.folder.parent, given)
+        left_out = [facts for name, facts in run.reached.items() if name in without]
+        provider = HostProvider(inventory or run.inventory, run.remotes, hosts, run.folder.parent, given, left_out)
         provider.advice = self._advice
         sources = Sources(provider, given)
         self._cleanup.callback(sources.close)

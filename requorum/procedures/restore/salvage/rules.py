@@ -1,7 +1,7 @@
 """Decide when a recovery turns into a salvage, and word the advice to replay a WAL.
 
-Invariant: a salvage begins without being asked for only if no member can start from its own files, and there is no sign
-that intact data is merely unmounted or misplaced.
+Invariant: a salvage begins without `--survivor` or another request only if no member can start from its own files,
+and there is no sign that intact data is merely unmounted or misplaced.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum import invocation
+from requorum.diagnosis.assessment import excess
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import command, lines, salvage_command
@@ -37,9 +38,23 @@ def needs_salvage(found: Diagnosis, reached: Sequence[HostFacts]) -> bool:
 
 
 def is_chosen(found: Diagnosis, inventory: Inventory) -> bool:
-    """Return whether the operator has named data that can be neither started nor forced, and accepts the loss."""
+    """Return whether the operator has named data that can be neither started nor forced.
+
+    Unless it has writes that the other members lack, they must also accept the loss.
+    """
+    if excess.is_chosen(found.excess, inventory):
+        return True
     is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in found.problems)
     return is_asked and bool(inventory.decisions.survivor) and inventory.flag_accepts_loss
+
+
+def find_left_out(found: Diagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
+    """Return the hosts whose files a salvage must not use: they have another history, or have continued without a member."""
+    left_out = list(found.other_cluster)
+    for facts in reached:
+        if facts.name not in left_out and any(excess.has_continued_without(facts, one.facts) for one in found.excess):
+            left_out.append(facts.name)
+    return tuple(left_out)
 
 
 def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:

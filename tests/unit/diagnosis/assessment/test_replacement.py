@@ -10,7 +10,7 @@ import pytest
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.hosts import CRASHES
-from requorum.diagnosis.assessment.means import REPLACE
+from requorum.diagnosis.assessment.means import REPLACE, Shortfall
 from requorum.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
@@ -35,7 +35,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.diagnosis.choices import assert_choice, keeping
+from tests.unit.diagnosis.choices import keeping
 
 TORN = Crash("panic: invalid page type: 0: 0")
 SAMPLES = {90: (2, 7)}
@@ -53,7 +53,9 @@ def codes(found: Diagnosis) -> list[str]:
 def test_beside_a_quorum_a_crashing_member_is_replaced_unless_it_is_ahead() -> None:
     found = diagnose(inventory(), survey(healthy(0), healthy(1), crashing()))
     assert (found.acts, found.removals, found.joiners) == (True, members(2), names(2))
-    assert_choice(survey(healthy(0), healthy(1), crashing(NEWER)), "is at revision 70", keeps=0, discards=[2])
+    [problem] = diagnose(inventory(), survey(healthy(0), healthy(1), crashing(NEWER))).problems
+    assert (problem.code, problem.decisions) == ("damaged-member-ahead", Decisions(survivor=name(2)))
+    assert "loses up to 20 writes" in problem.summary
 
 
 @pytest.mark.parametrize("crash", [TORN, Crash("tocommit", is_damaged=False)])
@@ -64,8 +66,9 @@ def test_a_crashing_member_cannot_restore_a_quorum(crash: Crash) -> None:
 
 def test_its_wal_counts_for_the_loss() -> None:
     hosts = survey(stopped(0), emptied(1), crashing(NEWER))
-    assert codes(diagnose(inventory(lost=[2]), hosts)) == ["survivor-behind"]
-    accepted = diagnose(inventory(survivor=0, accept_loss=True), hosts)
+    for keys in (inventory(lost=[2]), inventory(survivor=0, accept_loss=True)):
+        assert codes(diagnose(keys, hosts)) == ["emptied-voter-not-stopped", "damaged-member-ahead"]
+    accepted = diagnose(with_decisions(inventory(), Decisions(survivor=name(0), accept_loss=True)), hosts)
     assert accepted.acts
     assert "lacks 20 revisions" in accepted.loss
 
@@ -173,16 +176,21 @@ def repaired(decided: Inventory, *hosts: HostFacts) -> Diagnosis:
     run.survey, repair = survey(*(replace(facts, may_start=True) for facts in hosts)), ReplaceMembers(run)
     run.adopt_recovery()
     means = replace(means_of(run), renewed={f.name: f.certificates.renewed for f in hosts})
+    means = replace(means, compare=lambda kept, other: Shortfall(doubt="These hosts have no keys."))
     found = repair.diagnose(diagnose(decided, run.survey, means=means))
     return found.refused(repair.obstacles(found))
 
 
 @pytest.mark.parametrize(
-    ("third", "named"), [(crashing(NEWER), ()), (stopped(2, NEWER), names(2))], ids=["crash", "named"]
+    ("third", "named", "code"),
+    [(crashing(NEWER), (), "damaged-member-ahead"), (stopped(2, NEWER), names(2), "diverged-member-ahead")],
+    ids=["crash", "named"],
 )
-def test_a_restart_drops_later_commits_only_if_the_loss_is_accepted(third: HostFacts, named: tuple[str, ...]) -> None:
+def test_a_restart_drops_later_commits_only_if_the_loss_is_accepted(
+    third: HostFacts, named: tuple[str, ...], code: str
+) -> None:
     asked = with_decisions(inventory(), Decisions(replace=named))
-    assert codes(repaired(asked, stopped(0), stopped(1), third)) == ["diverged-member-ahead"]
+    assert codes(repaired(asked, stopped(0), stopped(1), third)) == [code]
     covered = repaired(asked, stopped(0), stopped(1, data(1, last=(2, 120))), third)
     assert (covered.acts, covered.loss[:5]) == (True, "None.")
 

@@ -49,6 +49,7 @@ class Outcome:
     messages: tuple[str, ...] = field(default=(), compare=False)
     """The evidence, the possible loss, and the texts of each problem."""
     problems: tuple[Problem, ...] = field(default=(), compare=False)
+    loss: str = field(default="", compare=False)
     confirmation: str = field(default="", compare=False)
     """What the operator confirms, if the run forces by their choice."""
 
@@ -90,6 +91,7 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
         output=output,
         messages=texts,
         problems=problems,
+        loss=found.loss,
         confirmation=confirmation,
     )
 

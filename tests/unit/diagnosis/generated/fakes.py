@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import replace
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 from zlib import crc32
 
@@ -20,15 +20,17 @@ from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine import locks
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.survey import histories, surveyor
+from requorum.engine.survey import forks, histories, surveyor
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
+from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail
+from requorum.etcd.storage.wal import log as wal
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -99,12 +101,13 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
             "have_common_record",
             lambda one, at, other: fake.have_common_record(one[0].name, at, other[0].name),
         ),
+        (forks, "_readable_wal", lambda _, facts: nullcontext(fake.readable_wal(facts.name))),
         (HistoryComparison, "_read_keys", lambda _, facts, revision: fake.keys(facts, revision)),
         (HistoryComparison, "_users", lambda _, facts: None),
         (members._Members, "revision", lambda _, name: len(fake.served(name)) + 1),
         (members._Members, "_hashes", lambda _, names, at: {name: fake.hash(name, at) for name in names}),
         (members._Members, "_differing_pages", lambda _, two, at: ({n: fake.records(n, at[n]) for n in two}, True)),
-        (surveyor, "read_database", lambda remote, snap, reader: fake.data(remote.name).db),
+        (surveyor, "read_database", lambda remote, snap, reader: fake.database(remote.name)),
         (usage, "read_database", lambda remote, snap, reader: fake.data(remote.name).db),
         (patroni, "_read_clusters", lambda remote, facts: ()),
         (search, "search_backups", lambda *_: []),
@@ -116,6 +119,39 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         yield
 
 
+@dataclass(frozen=True)
+class FakeStretch:
+    """What `find_fork` uses of a `Stretch`."""
+
+    entries: tuple[wal.Entry, ...]
+    commit: int
+
+    def __iter__(self):
+        return iter(self.entries)
+
+    @property
+    def first(self) -> int:
+        return self.entries[0].index
+
+    @property
+    def last(self) -> int:
+        return self.entries[-1].index
+
+    def between(self, first: int, last: int) -> FakeStretch:
+        return replace(self, entries=tuple(entry for entry in self.entries if first <= entry.index <= last))
+
+    def term_at(self, index: int) -> int:
+        return self.entries[index - self.first].term
+
+
+def _entry(index: int, entry: Entry) -> wal.Entry:
+    if entry.kind == "write":
+        return wal.Entry(index, entry.term, 0, encode_field(4, encode(entry.key.encode(), b"value")))
+    if entry.kind == "elect":
+        return wal.Entry(index, entry.term, 0, b"")
+    return wal.Entry(index, entry.term, 1, repr(entry).encode())
+
+
 class FakeHosts:
     def __init__(self, world: World, markers: Mapping[str, Marker]) -> None:
         self._world, self._markers = world, markers
@@ -125,7 +161,7 @@ class FakeHosts:
         host = self._hosts[name]
         assert host.is_reached, f"a command was sent to {name}, which is unreachable"
         if command.startswith("ls ") and command.endswith("/wal"):
-            first = self._first_index(host.disk)
+            first = 1 if host.blank_vote_term else self._first_index(host.disk)  # It began a new WAL when it rejoined.
             return Result(command, 0, f"{int(first > 1):016x}-{first - 1:016x}.wal\n", "", 0)
         if command == ending.COMMAND:
             return Result(command, 0, journals.show_ending(self._world, host, builders.machine(0).clock), "", 0)
@@ -157,7 +193,8 @@ class FakeHosts:
             conf=builders.conf(host.address, [host.address] if is_alone else founders),
             machine=builders.machine(
                 host.number,
-                has_wal=host.disk is not None and not is_unmounted,
+                has_wal=host.disk is not None and not is_unmounted and host.kind != "no-wal",
+                has_database=host.kind == "no-wal",
                 unmounted=("/var/lib/etcd",) * is_unmounted,
                 ports=listening,
                 addresses=(urlsplit(builders.peer(host.address)).hostname,),
@@ -205,7 +242,7 @@ class FakeHosts:
         sampled = {index: one for index, one in entries.items() if index <= EVERY or index % EVERY == 0}
         starts = [one.started for one in sampled.values() if one.started] or [0]
         from_wal = DataDir(
-            _log(disk, entries),
+            replace(_log(disk, entries), blank_vote_term=host.blank_vote_term),
             None,
             "the database cannot be read: no valid meta page",
             samples={index: (one.term, crc32(repr(one[1:]).encode())) for index, one in sampled.items()},
@@ -228,10 +265,23 @@ class FakeHosts:
             raft=ConfState(first, voters, frozenset(peer.id for peer in then.peers) - voters) if first > 1 else None,
         )
 
+    def database(self, name: str) -> Db | None:
+        host = self._hosts[name]
+        return self._db(host) if host.kind == "no-wal" else self.data(name).db
+
+    def readable_wal(self, name: str) -> list[FakeStretch]:
+        host = self._hosts[name]
+        if host.kind == "damaged-wal":
+            return []
+        first = self._first_index(host.disk)
+        entries = tuple(_entry(index, entry) for index, entry in enumerate(host.disk.log[first - 1 :], first))
+        return [FakeStretch(entries, host.disk.commit)]
+
     def disk(self, name: str) -> Disk:
+        """Return the data of a host whose database can be read."""
         host = self._hosts[name]
         assert host.is_reached, f"{name} is unreachable"
-        if host.disk is None or not host.is_readable or self._cause_on(host) == "unmounted":
+        if host.disk is None or host.kind == "damaged" or self._cause_on(host) == "unmounted":
             raise DataError(f"on {name}, there is no readable data")
         return host.disk
 
@@ -240,12 +290,14 @@ class FakeHosts:
         return self.disk(copy).committed[len(theirs) - 1 : len(theirs)] == theirs[-1:] if theirs else None
 
     def keys(self, facts: HostFacts, revision: int) -> KeyDigests | None:
-        if not facts.api.is_healthy and facts.data is None:
+        if not facts.api.is_healthy and facts.data is None and not facts.db_only_revision:
             raise DataError(f"on {facts.name}, there is no data")
         disk = self.disk(facts.name)
         if 0 < revision < self._db(self._hosts[facts.name]).compact_revision:
             return None
-        writes = self.served(facts.name) if facts.api.is_healthy else disk.writes
+        writes = disk.writes if self._hosts[facts.name].is_readable else disk.committed
+        if facts.api.is_healthy:
+            writes = self.served(facts.name)
         writes = writes[: revision - 1] if revision else writes
         return KeyDigests(len(writes) + 1, {key.encode(): b"value" for key in writes})
 

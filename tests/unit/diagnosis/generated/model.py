@@ -24,6 +24,7 @@ ORIGINAL = {
     "empty": "has lost its data",
     "damaged": "has an unreadable database",
     "damaged-wal": "has an unreadable WAL",
+    "no-wal": "has only its database",
     "crashing": "has readable files on which etcd panics",
     "reverted": "has a much older copy of its disk",
     "removed": "was removed by a quorum",
@@ -54,6 +55,7 @@ CONDITIONS = {
 OPTIONS = {
     "PURGED": "only the end of each WAL is left",
     "BUSY": "`+writes` stands for so many writes that a purged WAL no longer shows how the history began",
+    "RESUMED": "clients have written to each quorum that has elected a new leader",
     "COMPACTED": "earlier revisions cannot be read",
     "NOSPACE": "the original cluster has this alarm",
     "CORRUPT": "the original cluster has this alarm",
@@ -180,6 +182,8 @@ class Host:
     is_running: bool = False
     leader: Host | None = None
     """Set if it is part of a working quorum."""
+    blank_vote_term: int = 0
+    """The term in which it has elected a member with older data of the cluster, after it had lost its own."""
 
     @property
     def address(self) -> int:
@@ -195,7 +199,7 @@ class Host:
 
     @property
     def is_readable(self) -> bool:
-        return not self.kind.startswith("damaged")
+        return self.kind not in ("damaged", "damaged-wal", "no-wal")
 
     @property
     def can_start(self) -> bool:
@@ -230,6 +234,11 @@ class World:
             host.cause = host.cause if host.can_start else ""
         self._stop_rejected()
         self._elect()
+
+    @property
+    def acknowledged(self) -> set[str]:
+        """The writes that the original cluster has committed, whether or not a host still has them."""
+        return set(self._original.committed)
 
     def _of_kind(self, *kinds: str) -> list[Host]:
         return [host for host in self.hosts if host.kind in kinds]
@@ -323,6 +332,11 @@ class World:
                 h.disk.member for h in group if h.disk.commit == END
             ):
                 disk = disk.elected(members, 3000 + leader.number)
+                if "RESUMED" in self.options:
+                    disk = disk.written(f"resumed-{leader.number}", len(disk.log) + 15, 3000 + leader.number)
+            for host in group:
+                if host.disk.last[0] == 1 < leader.disk.last[0] < disk.last[0] and leader.kind in ORIGINAL:
+                    host.blank_vote_term = disk.last[0]
             for host in group:
                 host.leader = leader
                 host.disk = replace(disk, member=host.disk.member, skipped=host.disk.skipped)

@@ -124,7 +124,7 @@ PROPERTIES = (
 
 @pytest.mark.parametrize("find_violations", PROPERTIES)
 @drawn
-@given(state=st.binary(min_size=26, max_size=26).map(decode_outside_state))
+@given(state=st.binary(min_size=27, max_size=27).map(decode_outside_state))
 def test_drawn_states(find_violations, state):
     check(find_violations, state)
 

@@ -51,6 +51,15 @@ EXAMPLES = (
     "bootstrapped+writes bootstrapped+writes current:stopped PURGED BUSY",
 )
 
+CANNOT_START = ("damaged", "damaged-wal", "no-wal", "crashing")
+BESIDE_LAGGING = [
+    f"{third} lagging {kind} {options}".rstrip()
+    for kind in (*CANNOT_START, "current:stopped", "current:off", "empty")
+    for third in ("empty", "current:off", "bootstrapped")
+    for options in ("", "PURGED RESUMED")
+]
+"""A member lags. The third host is gone, or has lost its data and gives that member a quorum."""
+
 GIVES_UP = re.compile("--(survivor|lost|replace|accept-loss|restore|to-revision|rescue)")
 
 Violations = Iterator[tuple[Outcome, str]]
@@ -58,7 +67,7 @@ Violations = Iterator[tuple[Outcome, str]]
 
 def states() -> st.SearchStrategy[str]:
     """Draw each state as one value. With a draw for each choice, Hypothesis spends most examples on near-duplicates."""
-    return st.binary(min_size=21, max_size=21).map(decode_state)
+    return st.binary(min_size=22, max_size=22).map(decode_state)
 
 
 def decode_state(choices: bytes) -> str:
@@ -232,13 +241,52 @@ def no_needless_loss_has_to_be_accepted(world: World) -> Violations:
 
 
 def no_write_is_dropped_without_a_flag(world: World) -> Violations:
-    """A quorum vouches for a member whose data is unreadable. Nothing does so in a forced start."""
+    """Every damaged member of the model has a readable WAL or database. Neither a quorum nor `--lost` overrules that."""
     for plan in plans(world):
         for host in named(world, *plan.members, *plan.others, *plan.joiners):
-            is_accepted = plan.given.accept_loss or name_of(host) in (*plan.given.lost, *plan.given.replace)
-            is_owed = host.disk and not is_accepted and (host.is_readable or plan.forces)
-            if is_owed and not set(host.disk.committed) <= kept_writes(world, plan):
+            is_accepted = plan.given.accept_loss or name_of(host) in plan.given.replace
+            if host.disk and not is_accepted and not set(host.disk.committed) <= kept_writes(world, plan):
                 yield plan, "committed writes are dropped"
+
+
+def is_original(world: World) -> bool:
+    """Return whether nobody has made another history on purpose."""
+    kinds = ("current", "lagging", "empty", "bootstrapped", *CANNOT_START)
+    return all(host.kind in kinds and not host.has_later_writes for host in world.hosts)
+
+
+def the_printed_command_keeps_readable_writes(world: World) -> Violations:
+    """It may give them up only if they have to be weighed against writes that clients have made since."""
+    second = follow(world, recover(world.state, UNDECIDED))
+    if not second.acts or not is_original(world):
+        return
+    kept = kept_writes(world, second)
+    for host in world.reached:
+        if host.disk and set(host.disk.committed) - kept and kept <= set(host.disk.writes):
+            yield second, f"the writes of {name_of(host)} are given up for nothing"
+
+
+def readable_writes_are_counted_before_they_are_given_up(world: World) -> Violations:
+    if not is_original(world) or "COMPACTED" in world.options:
+        return
+    for plan in plans(world):
+        for host in world.reached:
+            dropped = set(host.disk.committed) - kept_writes(world, plan) if host.disk else set()
+            if dropped and not re.search(rf"\b{len(dropped)} (key|write|revision)", " ".join(plan.messages)):
+                yield plan, f"the number of writes that {name_of(host)} loses, {len(dropped)}, is not shown"
+
+
+def no_loss_is_stated_only_with_evidence_from_every_host(world: World) -> Violations:
+    for plan in plans(world):
+        if not plan.loss.startswith("None"):
+            continue
+        writes = {key for host in world.reached if host.disk for key in host.disk.committed}
+        if is_original(world) and any(host.has_usable_data and host.kind != "bootstrapped" for host in world.reached):
+            writes |= world.acknowledged
+        if any(host.is_listed and not host.is_reached for host in world.hosts):
+            yield plan, "no loss is stated, although a host was not read"
+        elif not writes <= kept_writes(world, plan):
+            yield plan, "no loss is stated, but writes are lost"
 
 
 def members_that_stay_have_one_history(world: World) -> Violations:
@@ -319,6 +367,9 @@ PROPERTIES = (
     two_commands_are_enough,
     no_needless_loss_has_to_be_accepted,
     no_write_is_dropped_without_a_flag,
+    the_printed_command_keeps_readable_writes,
+    readable_writes_are_counted_before_they_are_given_up,
+    no_loss_is_stated_only_with_evidence_from_every_host,
     members_that_stay_have_one_history,
     nothing_is_forced_next_to_another_quorum,
     an_unrelated_cluster_is_touched_only_if_named,
@@ -368,6 +419,23 @@ def test_examples(find_violations, state):
     check(find_violations, state)
 
 
+@pytest.mark.parametrize("state", BESIDE_LAGGING)
+def test_a_lagging_member_beside_each_fault(state):
+    for find_violations in PROPERTIES:
+        check(find_violations, state)
+
+
+@pytest.mark.parametrize("kind", CANNOT_START)
+@pytest.mark.parametrize("third", ["empty", "bootstrapped"])
+@pytest.mark.parametrize("given", [UNDECIDED, Decisions(lost=("etcd-2.example.com",))])
+def test_damaged_data_that_is_ahead_is_salvaged(kind, third, given):
+    state = f"{third} lagging {kind} PURGED"
+    first = recover(state, given)
+    assert first.asked == Decisions(survivor="etcd-2.example.com")
+    assert re.search(r"loses 10 (keys|writes) that only", " ".join(first.messages))
+    assert follow(World(state), first).salvages
+
+
 @pytest.mark.parametrize("option", ["", "PURGED"])
 @pytest.mark.parametrize(
     ("state", "members", "joiners", "forces"),
@@ -391,7 +459,9 @@ def test_no_combination_of_losses_has_an_empty_part():
         ("", "It is kept."),
         (None, *Unread),
         ("",),
-        either,
+        ("", "It has quorum."),
+        ((), ("etcd-1",)),
+        ((), ("- It loses a key.",)),
         ((), ("It was lost.",)),
         (None, "So is more."),
         either,

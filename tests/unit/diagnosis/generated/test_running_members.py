@@ -42,7 +42,7 @@ def check_properties(state: str) -> None:
 
 
 @drawn
-@given(state=st.binary(min_size=26, max_size=26).map(partial(decode_outside_state, causes=OBSTACLES)))
+@given(state=st.binary(min_size=27, max_size=27).map(partial(decode_outside_state, causes=OBSTACLES)))
 def test_drawn_states(state):
     check_properties(state)
 

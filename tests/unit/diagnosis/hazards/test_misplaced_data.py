@@ -31,7 +31,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.diagnosis.messages import codes, proof
 from tests.unit.facts.samples import VERSIONS, Sample
 
 BAK = "/var/lib/etcd/member.bak"
@@ -62,7 +62,6 @@ def started(*paths: str) -> HostFacts:
     [
         (near(BAK), f"etcd data in {BAK}"),
         (started(BAK), f"etcd data in {BAK}"),
-        (database_only(51), "at revision 51"),
         (near(nearby_search_timed_out=True), "did not finish within 10 s"),
     ],
 )
@@ -82,23 +81,28 @@ def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) ->
     assert (accepted.verdict, accepted.acts, expected in accepted.loss) == (Verdict.LOST, True, True)
 
 
-@pytest.mark.parametrize("host", [near(BAK), database_only(51)], ids=["moved aside", "without its WAL"])
-def test_misplaced_data_on_a_host_that_joined_later_blocks_it_too(host: HostFacts) -> None:
+@pytest.mark.parametrize(
+    ("host", "code"),
+    [(near(BAK), "misplaced-data"), (database_only(51), "damaged-member-ahead")],
+    ids=["aside", "no WAL"],
+)
+def test_misplaced_data_on_a_host_that_joined_later_blocks_it_too(host: HostFacts, code: str) -> None:
     """It replaced a lost member while the remaining member was down, so that member's WAL does not list it."""
     hosts = survey(stopped(0, data(0, members(0, 2, 3))), host, unreachable(2), unreachable(3))
     refused = diagnose(inventory(4, lost=[2, 3]), hosts)
     assert (refused.verdict, refused.acts) == (Verdict.UNPROVEN, False)
-    assert any(line.startswith(f"{name(1)}: ") and "--lost" in line for line in refused.advice)
-    declared = diagnose(inventory(4, lost=[1, 2, 3]), hosts)
+    assert (code, name(1)) in [(problem.code, problem.host) for problem in refused.problems]
+    accepted = Decisions(survivor=name(0), accept_loss=True)
+    declared = diagnose(with_decisions(inventory(4, lost=[2, 3]), accepted), hosts)
     assert (declared.verdict, declared.survivor, declared.acts) == (Verdict.LOST, name(0), True)
 
 
-def test_database_is_compared_with_databases_and_unapplied_entries_are_mentioned() -> None:
+def test_a_database_without_a_wal_is_compared_with_the_unapplied_entries_too() -> None:
     """Revision 45 alone would mislead, because that member's WAL has 10 entries more than its database."""
     stored = data(0, last=(2, 100), consistent=90, revision=45)
-    refused = diagnose(inventory(), survey(leaderless(0, stored), database_only(46), emptied(2)))
-    assert "Find its WAL" in advice(refused)
-    assert "beyond revision 45. With their unapplied WAL entries, they reach 55 at most." in proof(refused)
+    for index, acts in ((100, True), (101, False), (0, False)):
+        host = replace(database_only(46), db_only_index=index)
+        assert diagnose(inventory(), survey(leaderless(0, stored), host, emptied(2))).acts == acts
 
 
 @pytest.mark.parametrize("host", [database_only(0), database_only(50), emptied(1), started()])

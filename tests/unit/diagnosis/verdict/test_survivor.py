@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -79,7 +80,7 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
     assert f"{name(more)} cannot be the survivor. {refusal}" in proof(found)
     assert f"rerun with `--survivor {name(0)} --accept-loss`" in advice(found)
     assert f"To keep the data of {name(more)} (revision 60)" in advice(found)
-    assert "--to-revision latest" in advice(found)
+    assert found.problems[0].decisions == Decisions(survivor=name(more), accept_loss=True)
     named = replace(declared, etcd=replace(declared.etcd, survivor=name(0)))
     again = diagnose(named, survey(*hosts))
     assert (again.verdict, again.may_continue) == (Verdict.UNPROVEN, False)
@@ -133,7 +134,9 @@ def test_the_advised_flags_override_a_lost_declaration() -> None:
     _, hosts = with_lagging_member(with_data(1, last=(2, 99), stale=True))
     lost = inventory(5, lost=[0, 2, 3, 4])
     [problem] = diagnose(lost, survey(*hosts)).problems
-    found = diagnose(with_decisions(lost, problem.decisions), survey(*hosts))
+    advised = Decisions(survivor=name(0), accept_loss=True)
+    assert f"`{advised}`" in problem.remedy
+    found = diagnose(with_decisions(lost, advised), survey(*hosts))
     assert (found.acts, found.survivor) == (True, name(0))
     assert "as `--accept-loss` allows" in found.loss
 

@@ -7,12 +7,14 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Status
+from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     FIVE,
     STOPPED,
@@ -261,12 +263,12 @@ def test_unreadable_data_does_not_count_as_gone() -> None:
 AHEAD = "Its database (member/snap/db) is ahead of its log: expected entry 99 in member/wal, found 95 as the last"
 
 
-def ahead(n: int) -> HostFacts:
+def ahead(n: int, revision: int = 50) -> HostFacts:
     """Return a member whose database has entries that its WAL lacks.
 
     etcd would skip as many of the leader's entries.
     """
-    return stopped(n, data(n, last=(2, 95), commit=95, consistent=99, revision=60, error=AHEAD))
+    return stopped(n, data(n, last=(2, 95), commit=95, consistent=101, revision=revision, error=AHEAD))
 
 
 def test_database_ahead_of_its_wal_must_not_be_started() -> None:
@@ -305,6 +307,19 @@ def test_damaged_data_that_is_ahead_of_the_quorum_must_be_declared_lost() -> Non
     declared = diagnose(inventory(lost=[2]), hosts)
     assert (declared.verdict, declared.acts, declared.removals) == (Verdict.DEGRADED, True, (members(2)[0],))
     assert declared.joiners == names(2)
+
+
+@pytest.mark.parametrize("others", [(healthy(0), healthy(1)), (stopped(0), stopped(1)), (stopped(0), emptied(1))])
+def test_readable_writes_of_damaged_data_are_not_given_up_by_lost(others: tuple[HostFacts, ...]) -> None:
+    hosts = with_starts(survey(*others, ahead(2, revision=60)))
+    for declared in (inventory(), inventory(lost=[2]), inventory(lost=[2], survivor=0, accept_loss=True)):
+        found = diagnose(declared, hosts)
+        refused(found, Verdict.UNPROVEN, "loses up to 10 writes", AHEAD)
+        assert found.problems[-1].decisions == Decisions(survivor=name(2))
+    accepted = diagnose(with_decisions(inventory(), Decisions(survivor=name(0), accept_loss=True)), hosts)
+    assert accepted.acts
+    assert "loses up to 10 writes" in accepted.loss
+    assert "No candidate has more data" not in proof(accepted)
 
 
 def test_recovery_does_not_restart_a_member_on_damaged_data() -> None:

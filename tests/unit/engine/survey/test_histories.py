@@ -33,8 +33,24 @@ def read_hosts(segment: str, *hosts: HostFacts) -> list[str]:
     return [facts.name for facts in found.values() if facts.live_data is not None]
 
 
+@pytest.fixture(autouse=True)
+def _one_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("requorum.engine.survey.histories.have_common_record", lambda *_: True)
+    monkeypatch.setattr("requorum.engine.survey.forks.read_forks", lambda *_: {})
+
+
 def test_nothing_is_read_without_a_doubt() -> None:
-    assert read_hosts(FIRST, healthy(0), healthy(1), emptied(2)) == []
+    assert read_hosts(FIRST, healthy(0), healthy(1), healthy(2)) == []
+
+
+def test_beside_a_failed_voter_a_short_wal_is_read() -> None:
+    """Its member may have lost its data and rejoined."""
+    assert read_hosts(FIRST, healthy(0), healthy(1), emptied(2)) == [name(0), name(1)]
+    assert read_hosts(LATER, healthy(0), healthy(1), emptied(2)) == []
+
+
+def test_beside_damaged_data_every_wal_is_read() -> None:
+    assert read_hosts(LATER, healthy(0), healthy(1), stopped(2, data(2, error="torn"))) == [name(0), name(1)]
 
 
 @pytest.mark.parametrize("segment", [FIRST, LATER])

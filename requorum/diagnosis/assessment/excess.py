@@ -1,0 +1,246 @@
+"""Find the writes that only a member has which cannot start: its WAL or its database is damaged or missing.
+
+Invariant: whatever can be read of such a member counts, even if its host is declared lost or the others have a quorum.
+The recommended command salvages its writes. They are given up only with `--accept-loss`, and after they were counted.
+
+A member that lagged can get a quorum from one that has lost its data, so a quorum does not vouch for every write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from requorum.audit.text import plural
+from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.choices import describe_choice, describe_writes
+from requorum.diagnosis.assessment.means import Compare
+from requorum.diagnosis.assessment.origins import find_blank_voters, revision_of
+from requorum.diagnosis.verdict.survivor import Candidate
+from requorum.diagnosis.wording import as_sentence, lines, rerun_with
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of
+from requorum.etcd.storage.wal.fork import Fork, Writes
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+from requorum.problems import Evidence, Problem
+
+CODE = "damaged-member-ahead"
+
+
+@dataclass(frozen=True)
+class Kept:
+    """The data with which the cluster would continue."""
+
+    hosts: tuple[HostFacts, ...]
+    """The members that serve, or else the best stopped one."""
+    candidate: Candidate | None
+    """That stopped member; None if there is a quorum."""
+    has_every_commit: bool
+    """Raft guarantees that an entry which they lack was never committed, unless its member knows that it was."""
+
+    @property
+    def best(self) -> HostFacts:
+        rejoined = find_blank_voters(self.hosts)
+        return max(self.hosts, key=lambda facts: (revision_of(facts), facts not in rejoined))
+
+
+@dataclass(frozen=True)
+class Excess:
+    """The writes of a member that cannot start, which the kept data lacks."""
+
+    facts: HostFacts
+    kept: HostFacts
+    loss: str
+    """What is lost with them, as list items."""
+    opposite_loss: str
+    """What a salvage would lose, as a list item; empty if no client has written to the kept data since."""
+    fork: Fork | None
+
+    @property
+    def host(self) -> str:
+        return self.facts.name
+
+    @property
+    def is_recommended(self) -> bool:
+        """Whether to salvage it. If that loses writes too, the revision only suggests where most was written."""
+        return not self.opposite_loss or stored_revision(self.facts) > revision_of(self.kept)
+
+
+def has_unusable_data(facts: HostFacts) -> bool:
+    """Return whether a member has files that may contain writes, but cannot start on them."""
+    data = facts.data
+    if data is None:
+        return bool(facts.db_only_revision)
+    return data.is_damaged and not (data.unread or data.busy or facts.machine.data_hidden)
+
+
+def find_kept(inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> Kept | None:
+    """Return the data of the quorum, or else of the named or the best `sound` member; None if there is none."""
+    if healthy := tuple(facts for facts in current if facts.api.is_healthy):
+        return Kept(healthy, None, has_every_commit=not find_blank_voters(healthy))
+    if not sound:
+        return None
+    chosen = next((candidate for candidate in sound if candidate.name == inventory.etcd.survivor), sound[0])
+    voters = voter_ids_of(chosen.members)
+    is_majority = len(voters & {candidate.node_id for candidate in sound}) >= quorum_of(len(voters))
+    hosts = tuple(facts for facts in current if facts.name == chosen.name)
+    return Kept(hosts, chosen, has_every_commit=is_majority and not find_blank_voters(current))
+
+
+def find_excess(current: Sequence[HostFacts], kept: Kept | None, compare: Compare | None) -> list[Excess]:
+    """Return what the members that cannot start have beyond the kept data, the one with the most data first.
+
+    The facts alone decide that. `compare` only counts and names the keys.
+    """
+    if kept is None:
+        return []
+    found = []
+    for facts in filter(has_unusable_data, current):
+        fork = _best_fork(facts, kept)
+        in_wal = _find_writes_in_wal(fork, kept)
+        is_database_ahead = _is_database_ahead(facts, kept, fork)
+        if in_wal.count or is_database_ahead:
+            loss = _describe_loss(facts, kept.best, in_wal, compare if is_database_ahead else None)
+            found.append(Excess(facts, kept.best, loss, _describe_opposite_loss(facts, kept, fork, compare), fork))
+    return sorted(found, key=_extent, reverse=True)
+
+
+def is_given_up(excess: Sequence[Excess], inventory: Inventory) -> bool:
+    """Return whether the operator accepts the loss of these writes. A key in the inventory may be from another outage."""
+    return inventory.flag_accepts_loss and not is_chosen(excess, inventory)
+
+
+def is_chosen(excess: Sequence[Excess], inventory: Inventory) -> bool:
+    """Return whether the operator has named one of these members as the survivor, which calls for a salvage."""
+    return any(member.host == inventory.decisions.survivor for member in excess)
+
+
+def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
+    """Return the choice between a salvage and the loss of these writes."""
+    newest = excess[0]
+    kept = newest.kept.name
+    salvage = Decisions(survivor=newest.host)
+    give_up = Decisions(survivor=kept, accept_loss=True)
+    summary = lines(
+        f"It cannot start, but it has writes that {kept} lacks. {_describe_damage(newest.facts)}",
+        newest.opposite_loss and f"Clients have written to {kept} since, so only one of the two histories can be kept.",
+        *(member.loss for member in excess),
+        newest.opposite_loss,
+    )
+    keep = f"To keep the data of {newest.host}, {rerun_with(salvage)}. Requorum salvages it, and starts a new cluster."
+    lose = f"To continue with the data of {kept} instead, {rerun_with(give_up)}. The other data is backed up."
+    if is_chosen(excess, inventory):  # The salvage has failed, or this runbook has none.
+        return Problem(CODE, newest.host, summary, evidence=Evidence.DAMAGED_DATA).offering(give_up, lose)
+    remedy = lines("Do not start etcd on the damaged data, and do not delete it.", keep, lose)
+    recommended = salvage if newest.is_recommended else give_up
+    return Problem(CODE, newest.host, summary, remedy, recommended, Evidence.DAMAGED_DATA)
+
+
+def has_more_writes(damaged: HostFacts, member: HostFacts) -> bool:
+    """Return whether a member that cannot start has committed writes that another lacks, and lacks none of the other's."""
+    if fork := damaged.forks.get(member.name):
+        return bool(fork.committed.count) and not fork.other_writes.count
+    return stored_revision(damaged) > revision_of(member) and not has_continued_without(member, damaged)
+
+
+def has_continued_without(member: HostFacts, damaged: HostFacts) -> bool:
+    """Return whether a member serves, or has entries where those of a damaged member are, so that the two cannot be combined."""
+    if member.api.is_healthy or member.name in damaged.unrelated_to:
+        return True
+    if fork := damaged.forks.get(member.name):
+        return fork.is_conflict
+    data = member.data
+    return data is not None and not data.is_damaged and 0 < stored_index(damaged) <= data.last_committed
+
+
+def stored_revision(facts: HostFacts) -> int:
+    """Return the revision of the database of a member that does not serve; 0 if it is unreadable."""
+    return (facts.data.revision or 0) if facts.data else facts.db_only_revision
+
+
+def stored_index(facts: HostFacts) -> int:
+    """Return the consistent index of the database of a member that does not serve; 0 if it is unreadable."""
+    return (facts.data.consistent_index or 0) if facts.data else facts.db_only_index
+
+
+def _extent(excess: Excess) -> tuple[int, int]:
+    last_index = excess.fork.last[1] if excess.fork else 0
+    return max(last_index, stored_index(excess.facts)), stored_revision(excess.facts)
+
+
+def _best_fork(facts: HostFacts, kept: Kept) -> Fork | None:
+    """Return the comparison with the kept member whose WAL reaches back furthest. One that has rejoined has only its end."""
+    forks = [facts.forks[member.name] for member in kept.hosts if member.name in facts.forks]
+    return max(forks, key=lambda fork: fork.common_index, default=None)
+
+
+def _find_writes_in_wal(fork: Fork | None, kept: Kept) -> Writes:
+    """Return the writes that may have been acknowledged. The commit index on disk lags behind, so it is no limit."""
+    if fork is None:
+        return Writes()
+    candidate = kept.candidate
+    is_tail_unwanted = candidate is not None and (not candidate.keep_tail or fork.last <= candidate.last)
+    if kept.has_every_commit or is_tail_unwanted:
+        return fork.committed
+    return fork.written
+
+
+def _is_database_ahead(facts: HostFacts, kept: Kept, fork: Fork | None) -> bool:
+    revision = stored_revision(facts)
+    index = stored_index(facts)
+    if revision <= 1:
+        return False
+    if any(member.name in facts.unrelated_to for member in kept.hosts):
+        return True
+    if fork and 0 < fork.common_index < index and fork.committed.count:
+        return True
+    if revision <= revision_of(kept.best):
+        return False
+    if kept.candidate is None:
+        return True
+    # The stopped member's WAL may have the writes that its database lacks.
+    return not 0 < index <= kept.candidate.last_kept or revision > kept.candidate.max_revision
+
+
+def _describe_loss(facts: HostFacts, kept: HostFacts, in_wal: Writes, compare: Compare | None) -> str:
+    """Count the keys that only the database has, and the writes in the WAL if that tells more."""
+    shortfall = compare(kept, facts) if compare else None
+    revision = stored_revision(facts)
+    in_database = ""
+    if shortfall and shortfall.count:
+        doubt = shortfall.doubt if revision < revision_of(kept) else ""  # Later writes may be among the differences.
+        in_database = describe_choice(kept.name, facts.name, replace(shortfall.keys, doubt=doubt))
+        if in_wal.last_index <= stored_index(facts):
+            return in_database
+    if in_wal.count:
+        return lines(in_database, describe_writes(kept.name, facts.name, in_wal))
+    positions = (
+        f"The database of {facts.name} is at revision {revision}, and that of {kept.name} at {revision_of(kept)}."
+    )
+    if revision <= revision_of(kept):
+        return f"- Keeping {kept.name} loses an unknown number of writes. {positions} Their last records differ."
+    return (
+        f"- Keeping {kept.name} loses up to {plural(revision - revision_of(kept), 'write', grouped=True)}. {positions}"
+    )
+
+
+def _describe_opposite_loss(facts: HostFacts, kept: Kept, fork: Fork | None, compare: Compare | None) -> str:
+    member = kept.best
+    if fork and fork.common_index:
+        return describe_writes(facts.name, member.name, fork.other_writes) if fork.other_writes.count else ""
+    is_unrelated = any(member.name in facts.unrelated_to for member in kept.hosts)
+    if not (is_unrelated or member.api.is_healthy or (fork and fork.is_conflict)):
+        return ""
+    shortfall = compare(facts, member) if compare else None
+    if shortfall and shortfall.count:
+        return describe_choice(facts.name, member.name, replace(shortfall.keys, doubt=shortfall.doubt))
+    if is_unrelated or (fork and fork.other_writes.count):
+        return f"- Keeping {facts.name} loses an unknown number of writes that only {member.name} has."
+    return ""
+
+
+def _describe_damage(facts: HostFacts) -> str:
+    data = facts.data
+    if data is None:
+        return f"Its database has no WAL. If you can find that, put it back into {facts.conf.wal_dir}."
+    return as_sentence(data.error or (data.crash.message if data.crash else ""))
