@@ -138,7 +138,7 @@ def test_members_that_still_use_the_old_ca_are_restarted(lab3: Lab, tmp_path: Pa
     assert "[certificate-not-loaded]" in run(lab3, "checks/").output
     lab3.run("etcd-2", "systemctl restart --no-block etcd")
 
-    killed = sabotaged(lab3, {"step": "test_restart_with_certificates", "change": "Start", "how": "after"})
+    killed = sabotaged(lab3, {"step": "test_restart_with_certificates", "change": "RunEtcd", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     done = run(lab3)
     assert (done.exit, "repaired Restart members" in done.flat) == (0, True), done.output
