@@ -116,9 +116,9 @@ class HostFacts:
     forks: Mapping[str, Fork] = field(default_factory=dict)
     """For a member that does not serve, how its WAL differs from those of the intact members, by host."""
     nearby_data: tuple[NearbyData, ...] = ()
-    """The data found in `machine.near_by`. It is read only if the configured data directory has no usable data."""
+    """The data in `machine.nearby_data`, if the configured data directory has no usable data."""
     left_behind: tuple[NearbyData, ...] = ()
-    """The nearby data that lists this host as a member, and has a higher revision than its healthy member serves."""
+    """The nearby data of this host's cluster that has, or may have, writes which every member lacks."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
     move: Move | None = None

@@ -188,14 +188,11 @@ def test_database_with_a_misplaced_wal_is_refused(lab3: Lab, script: str, phrase
 
 @full
 def test_misplaced_data_is_ignored_on_hosts_declared_lost(lab3: Lab, tmp_path: Path) -> None:
-    """The run reports the data that it did not inspect, and the hosts rejoin as new members."""
+    """The run counts the writes that it gives up, and the hosts rejoin as new members."""
     writes = _behind(lab3)
     lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
     lab3.run("etcd-2", LINK)
-    says = [
-        "etcd-1.example.com is declared lost, so its data was not inspected. Writes that only it has are lost. "
-        "There is etcd data in /var/lib/etcd/member.bak"
-    ]
+    says = ["etcd-1.example.com: /var/lib/etcd/member.bak (revision", f"has up to {LATER} writes that no member has"]
     recovers(lab3, writes[:-LATER], says, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
 
 

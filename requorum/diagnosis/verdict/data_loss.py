@@ -9,6 +9,7 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.histories import has_history
 from requorum.diagnosis.assessment.origins import find_blank_voters
 from requorum.diagnosis.hazards.blockers import forced_data_unavailable
+from requorum.diagnosis.hazards.misplaced_data import describe_unused_copies
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import is_half_forced, removals
 from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED, Loss
@@ -17,6 +18,7 @@ from requorum.diagnosis.wording import as_sentence, lines, names_of, set_lost
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
 from requorum.facts.state.api import MemberList
+from requorum.facts.without_member import describe_lost
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Evidence, Problem
@@ -132,8 +134,7 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
         )
         return replace(loss, known=text, why_none="")
     if with_more := [facts for facts in reached if facts.left_behind]:
-        text = f"Unknown. Another directory on {names_of(with_more)} may have writes that the cluster lacks."
-        return replace(loss, known=text, why_none="")
+        return replace(loss, known=lines(*map(describe_unused_copies, with_more)), why_none="")
     return replace(loss, uninspected=tuple(uninspected))
 
 
@@ -161,7 +162,7 @@ def find_lost_survivors(inventory: Inventory, survey: Survey, current: Sequence[
             addresses |= _peer_addresses(facts)
         else:
             marker = _marker_naming(name, reached) if is_declared_lost(name, inventory, survey) else None
-            cause = "The host is unreachable and declared lost. Whether the forced start took place is unknown."
+            cause = f"{describe_lost(facts)} Whether the forced start took place is unknown."
         if marker is not None and membership.ids and membership.predates_force(marker, addresses, default=True):
             found[name] = LostSurvivor(name, marker.recovery, membership.predates_join_rollback(marker), cause)
     return found

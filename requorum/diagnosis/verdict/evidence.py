@@ -14,7 +14,8 @@ from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberSt
 from requorum.diagnosis.verdict.unreachable import addresses_of_member, describe_listeners
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.diagnosis.wording import Routine, as_sentence, member_name, member_names, names_of
-from requorum.facts.host import HostFacts
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.without_member import NO_MEMBER, HostWithoutMember, describe_lost
 
 NO_QUORUM = Routine("No member responds to a linearizable read.")
 
@@ -66,10 +67,15 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
         subject += " (added, no start recorded)"
     if facts and (found := outage.hosts.assessments[facts.name]).standing in (Standing.APART, Standing.REJOINED):
         return f"{subject}: {found.reason} {describe_state(facts)}"
+    surveyed = outage.survey.get(voter.host)
+    if voter.state is MemberState.LOST and isinstance(surveyed, UnreachableHost):
+        return f"{subject}: {describe_lost(surveyed)}"
     if voter.state is MemberState.LOST:
-        return f"{subject}: The host is {'unreachable' if voter.host else 'not in the inventory'} and declared lost."
+        return f"{subject}: The host is not in the inventory and declared lost."
     if facts is None:
         where = "The host is unreachable." if voter.host else "Its host is not in the inventory."
+        if isinstance(surveyed, HostWithoutMember):
+            where = f"The host {NO_MEMBER}."
         if listeners := describe_listeners(addresses_of_member(voter.member), outage.survey):
             return f"{subject}: {where} The member is running, so it cannot count as lost: {listeners}"
         return f"{subject}: {where} The member may be running."

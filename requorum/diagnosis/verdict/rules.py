@@ -177,7 +177,11 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
     problem = problem.offering(REBUILD, "If there is none, restore a snapshot:", restore_command("SNAPSHOT"))
     bare = filter(is_empty_control_plane, hosts.current)
     found = [replace(problem, host=facts.name) for facts in bare if facts.advisor.implies_control_plane]
-    return [*found, *connection_problems(hosts.survey)] if found else []
+    if not found:
+        return []
+    emptied = misplaced_data.find_misplaced_data(hosts.current, hosts.inventory, hosts.survey)
+    nearby = left_behind.find_data_left_behind(hosts.current) or emptied
+    return [*nearby, *found, *connection_problems(hosts.survey)]
 
 
 def fenced_by_unknown_recovery(hosts: Hosts) -> list[Problem]:
@@ -232,6 +236,13 @@ def data_left_behind(quorum: Quorum) -> list[Problem]:
     if quorum.is_written or quorum.has_marker:
         return []
     return left_behind.find_data_left_behind(quorum.hosts.healthy)
+
+
+def data_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
+    """Refuse to replace an emptied member while a copy on its host has writes that the quorum lacks."""
+    if quorum.has_marker:
+        return []
+    return misplaced_data.find_data_ahead_of_quorum(quorum.hosts.reached, quorum.hosts.inventory, quorum.anchor)
 
 
 def members_differ(quorum: Quorum) -> list[Problem]:
@@ -596,6 +607,7 @@ WITH_QUORUM: Sequence[Rule[Quorum]] = (
     other_recovery_outside_quorum,
     members_differ,
     data_left_behind,
+    data_ahead_of_quorum,
 )
 """Applied next. The first objection makes the verdict UNPROVEN."""
 

@@ -50,9 +50,9 @@ def read_forks(
     """Return how a member's WAL differs from each of the others'. Raises RemoteError."""
     forks = {}
     with ExitStack() as opened:
-        own = opened.enter_context(_readable_wal(remotes[facts.name], facts))
+        own = opened.enter_context(readable_wal(remotes[facts.name], facts.conf.wal_dir))
         for other in others:
-            with _readable_wal(remotes[other.name], other) as theirs, suppress(DataError):
+            with readable_wal(remotes[other.name], other.conf.wal_dir) as theirs, suppress(DataError):
                 if fork := find_fork(own, theirs, data.consistent_index or 0):
                     forks[other.name] = fork
     return forks
@@ -66,6 +66,7 @@ def _has_intact_data(facts: HostFacts) -> bool:
 
 
 @contextmanager
-def _readable_wal(remote: Remote, facts: HostFacts) -> Iterator[Sequence[Stretch]]:
-    with wal_cache.segments(remote, facts.conf.wal_dir, SEGMENTS) as (segments, _):
-        yield read_remains(facts.name, segments).stretches
+def readable_wal(remote: Remote, directory: str) -> Iterator[Sequence[Stretch]]:
+    """Yield the readable parts of a WAL's newest segments. Raises RemoteError."""
+    with wal_cache.segments(remote, directory, SEGMENTS) as (segments, _):
+        yield read_remains(remote.name, segments).stretches

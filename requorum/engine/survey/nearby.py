@@ -7,29 +7,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from itertools import islice
 from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from requorum.diagnosis.assessment.histories import has_history
 from requorum.diagnosis.assessment.origins import is_blank, revision_of
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host, lists_host
-from requorum.engine.survey import wal_cache
+from requorum.engine.survey.forks import readable_wal
 from requorum.engine.survey.histories import have_common_record
-from requorum.engine.survey.member_data import SEGMENTS, read_data, read_settled
+from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.bootstrap import EVERY
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.uncommitted import Tail, read_tail
-from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.storage.requests import key_text
+from requorum.etcd.storage.wal.fork import Writes, find_fork, find_writes
+from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.facts.state.database import read_database
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
-
-_MAX_DECODED = 20_000
-"""The most entries that are decoded to count writes. Any further entry counts as one."""
 
 
 def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: Sequence[HostFacts]) -> HostFacts:
@@ -171,109 +167,68 @@ def _find_extra_writes(
     remotes: Mapping[str, Remote], remote: Remote, copy: NearbyData, members: Sequence[HostFacts]
 ) -> ExtraWrites | None:
     """Return what a copy has beyond the member that lacks the least of it; None if a member has all of its writes."""
-    if not members:
-        return _count_writes(remote, copy, above=0, revision=1, has_diverged=False)
-    lacking = []
-    for member in members:
-        extra = _compare(remote, copy, remotes[member.name], member)
-        if extra is None:
-            return None
-        lacking.append(extra)
-    return min(lacking, key=lambda extra: extra.count)
+    try:
+        with readable_wal(remote, _wal_of(copy.folder)) as wal:
+            if not members:
+                return _count_all_writes(copy, wal, has_diverged=False)
+            lacking = []
+            for member in members:
+                extra = _compare(remote, copy, wal, remotes[member.name], member)
+                if extra is None:
+                    return None
+                lacking.append(extra)
+            return min(lacking, key=lambda extra: extra.count)
+    except LocalDiskFullError:
+        raise
+    except (DataError, RemoteError):
+        return ExtraWrites(0)
 
 
-def _compare(remote: Remote, copy: NearbyData, member_remote: Remote, member: HostFacts) -> ExtraWrites | None:
-    """Return the writes of a copy that one member lacks; None if there are none."""
+def _compare(
+    remote: Remote, copy: NearbyData, wal: Sequence[Stretch], member_remote: Remote, member: HostFacts
+) -> ExtraWrites | None:
+    """Return the writes of a copy that one member lacks; None if there are none. Raises DataError and RemoteError."""
     data = copy.data
     is_shared = member.name in copy.shared
+    revisions_ahead = (data.revision or 0) - revision_of(member)
     if None not in (data.cluster_id, member.cluster_id) and data.cluster_id != member.cluster_id:
         if is_shared:  # The member was restored from a snapshot of this data.
-            return _count_writes(remote, copy, data.last_committed, revision_of(member), has_diverged=False)
-        return _count_writes(remote, copy, above=0, revision=1, has_diverged=True)
-    own = member.on_disk or _read_wal(member_remote, member)
-    if first := _find_first_difference(remote, copy, member_remote, member, own):
-        if first > data.last_committed:  # A leader has replaced entries that were never acknowledged.
+            return _summarize(Writes(), revisions_ahead, has_diverged=False)
+        return _count_all_writes(copy, wal, has_diverged=True)
+    with readable_wal(member_remote, member.conf.wal_dir) as other:
+        fork = find_fork(wal, other, data.consistent_index or 0)
+        member_end = other[-1].last if other else 0
+    if fork and fork.is_conflict:
+        if not fork.committed.count:  # A leader has replaced entries that no client saw succeed.
             return None
-        return _count_writes(remote, copy, above=first - 1, revision=0, has_diverged=True)
+        unread = max(0, wal[0].first - 1 - fork.common_index)
+        return _summarize(fork.written, fork.written.count + unread, has_diverged=True)
     if data.db and not is_shared:
-        other = (member_remote, member.conf.snap_dir)
-        if have_common_record((remote, _snap_of(copy.folder)), data.db.revision, other) is False:
-            return _count_writes(remote, copy, above=0, revision=1, has_diverged=True)
-    applied = member.api.status.raft_index if member.api.status else own.last_committed
-    end = max(applied, own.log.last_index if own.log else 0)
-    revision = revision_of(member)
-    if data.log and not member.api.is_healthy and data.log.last_index <= end:  # Its WAL may be ahead of its database.
-        revision += end - (own.consistent_index or 0)
-    return _count_writes(remote, copy, end, revision, has_diverged=False)
+        database = (member_remote, member.conf.snap_dir)
+        if have_common_record((remote, _snap_of(copy.folder)), data.db.revision, database) is False:
+            return _count_all_writes(copy, wal, has_diverged=True)
+    if (data.consistent_index or 0) <= member_end and (fork or not member.api.is_healthy):
+        revisions_ahead = 0  # The member's WAL has what its database has yet to apply.
+    if fork is None:
+        return _summarize(Writes(), revisions_ahead, has_diverged=False)
+    unread = max(0, wal[0].first - 1 - member_end)
+    return _summarize(fork.written, max(revisions_ahead, fork.written.count + unread), has_diverged=False)
 
 
-def _read_wal(remote: Remote, member: HostFacts) -> DataDir:
-    """Return a healthy member's WAL. Its database may change too often to be read."""
-    conf = member.conf
-    return read_settled(lambda: read_data(remote, conf.wal_dir, conf.snap_dir, DataError("in use")), is_in_use=False)
+def _count_all_writes(copy: NearbyData, wal: Sequence[Stretch], *, has_diverged: bool) -> ExtraWrites | None:
+    """Count a copy's writes from the start. Without its database, each entry that was not read counts as one."""
+    writes = find_writes(wal, 0, wal[-1].last) if wal else Writes()
+    if copy.data.revision is None:
+        total = writes.count + (wal[0].first - 1 if wal else 0)
+    else:
+        total = copy.data.revision - 1 + (copy.data.unapplied_writes or 0)
+    return _summarize(writes, total, has_diverged=has_diverged)
 
 
-def _find_first_difference(
-    remote: Remote, copy: NearbyData, member_remote: Remote, member: HostFacts, own: DataDir
-) -> int:
-    """Return the first index at which a copy's WAL and the member's have different entries; 0 if none is known."""
-    samples = copy.data.samples
-    if copy.data.log is None or own.log is None:
-        return 0
-    above = max(copy.data.log.first_index or 1, own.log.first_index or 1) - 1
-    differing = 0
-    for index in sorted(samples.keys() & own.samples.keys()):
-        if samples[index] != own.samples[index]:
-            differing = index
-            break
-        above = index
-    # The samples leave at most `EVERY` entries in doubt.
-    copied = _read_entries(remote, _wal_of(copy.folder), above)
-    kept = _read_entries(member_remote, member.conf.wal_dir, above)
-    for index in sorted(copied.keys() & kept.keys()):
-        if copied[index] != kept[index]:
-            return index
-    return differing
-
-
-def _read_entries(remote: Remote, wal: str, above: int) -> dict[int, Entry]:
-    """Return the entries between one sample and the next, by index; none if they cannot be read."""
-    try:
-        with wal_cache.segments(remote, wal, SEGMENTS) as (segments, scan):
-            _, entries = scan.read(segments, above)
-            return {entry.index: replace(entry, data=bytes(entry.data)) for entry in islice(entries, EVERY)}
-    except LocalDiskFullError:
-        raise
-    except (DataError, RemoteError):
-        return {}
-
-
-def _count_writes(
-    remote: Remote, copy: NearbyData, above: int, revision: int, *, has_diverged: bool
-) -> ExtraWrites | None:
-    """Count a copy's writes after the entry `above`, and after `revision` unless that is 0. Return None if there are none."""
-    data = copy.data
-    count = 0
-    tail = Tail(1, 0)
-    if data.log and data.log.last_index > above:
-        tail = _read_tail(remote, _wal_of(copy.folder), above) or Tail(1, 0)
-        undecoded = data.log.last_index - above - tail.count
-        if data.revision is not None and data.unapplied_writes is not None:
-            undecoded = min(undecoded, max(0, data.revision - (revision or 1) + data.unapplied_writes - tail.writes))
-        count = tail.writes + undecoded
-    if revision and data.revision:  # A restored database has writes that were never in its WAL.
-        count = max(count, data.revision - revision)
-    return ExtraWrites(count, has_diverged, tail.keys, tail.more) if count else None
-
-
-def _read_tail(remote: Remote, wal: str, above: int) -> Tail | None:
-    """Summarize the newest entries after an index; None if they cannot be read."""
-    try:
-        with wal_cache.segments(remote, wal, SEGMENTS) as (segments, scan):
-            log, entries = scan.read(segments, above)
-            start = max(above, (log.first_index or 1) - 1, log.last_index - _MAX_DECODED)
-            return read_tail(entries.above(start), start, log.last_index, ())
-    except LocalDiskFullError:
-        raise
-    except (DataError, RemoteError):
+def _summarize(writes: Writes, count: int, *, has_diverged: bool) -> ExtraWrites | None:
+    """Return the writes that were read, or `count` writes if that is more; None if there are none."""
+    count = max(count, writes.count)
+    if count <= 0:
         return None
+    keys = tuple(map(key_text, writes.keys.first))
+    return ExtraWrites(count, has_diverged, keys, writes.keys.count - len(keys))

@@ -44,6 +44,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
 from requorum.facts.state.api import Member
+from requorum.facts.without_member import describe_lost
 from requorum.inventory import Inventory
 from requorum.problems import Evidence, Problem
 from requorum.rescued import AUTH_UNKNOWN
@@ -229,7 +230,7 @@ def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:
 
 def _describe_host(facts: HostFacts | UnreachableHost) -> str:
     if isinstance(facts, UnreachableHost):
-        return "The host is unreachable and declared lost. A later run takes it in."
+        return f"{describe_lost(facts)} A later run takes it in."
     if facts.api.is_healthy:
         return "It is serving a cluster that was never written to." if is_never_written(facts) else "It is serving."
     if facts.data is None or lacks_usable_data(facts) or facts.data.is_damaged:

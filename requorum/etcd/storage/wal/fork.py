@@ -71,9 +71,9 @@ def find_fork(own: Sequence[Stretch], other: Sequence[Stretch], applied: int = 0
     return Fork(
         common_index=common_index,
         last=(own[-1].term_at(last_index), last_index),
-        committed=_find_writes(own, after, max(applied, own[-1].commit)),
-        written=_find_writes(own, after, last_index),
-        other_writes=_find_writes(other, after, other_commit) if first_difference else Writes(),
+        committed=find_writes(own, after, max(applied, own[-1].commit)),
+        written=find_writes(own, after, last_index),
+        other_writes=find_writes(other, after, other_commit) if first_difference else Writes(),
         is_conflict=0 < first_difference <= other_commit,
     )
 
@@ -100,7 +100,8 @@ def _find_first_difference(ours: Stretch, theirs: Stretch) -> int:
     return ours.first + bisect_left(range(ours.first, ours.last), True, key=differs_up_to)
 
 
-def _find_writes(stretches: Sequence[Stretch], after: int, last: int) -> Writes:
+def find_writes(stretches: Sequence[Stretch], after: int, last: int) -> Writes:
+    """Return the writes after one index, up to another. Raises DataError."""
     count = 0
     last_index = 0
     keys: set[bytes] = set()

@@ -11,6 +11,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.inventory import Inventory
 from requorum.procedures.bump.rules import may_lose_writes, uses_kubernetes
 from requorum.procedures.restore.rules import diagnose_restore
@@ -115,6 +116,15 @@ def test_a_users_write_keeps_the_refusal() -> None:
     assert "A user may have written to it: /registry/secrets/default/new." in proof(found)
     assert f"--survivor {name(1)} --accept-loss" in advice(found)
     assert diagnosed(*hosts, using=inventory(survivor=1, accept_loss=True)).acts
+
+
+@pytest.mark.parametrize("first", [serving(0, bare()), stopped(0, bare())], ids=["serving", "stopped"])
+def test_its_refusal_begins_with_the_renamed_data(first: HostFacts) -> None:
+    damaged = replace(original(0), db=None, error="the database cannot be read")
+    copy = NearbyData("/var/lib/etcd/member.bak", damaged, extra=ExtraWrites(40, has_diverged=True))
+    found = diagnosed(replace(first, left_behind=(copy,)), using=inventory(1))
+    assert [code for code, _ in codes(found)] == ["data-left-behind", "empty-control-plane"]
+    assert "cp -aT /var/lib/etcd/member.bak" in advice(found)
 
 
 def test_it_is_never_the_survivor_even_if_named() -> None:

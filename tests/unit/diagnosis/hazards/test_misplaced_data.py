@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.misplaced_data import chosen_copy, find_data_ahead_of_quorum
+from requorum.diagnosis.hazards.misplaced_data import chosen_copy
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
+from requorum.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import candidates
 from requorum.etcd.storage.backend import read_image
@@ -267,7 +268,7 @@ DATABASE_ONLY = replace(NEWER, log=None, error="the write-ahead log cannot be re
 def test_the_printed_command_keeps_the_writes_of_a_copy(copy: DataDir) -> None:
     hosts = survey(leaderless(0, wal_data(0)), ahead(copy), emptied(2))
     without_quorum = diagnose(inventory(), hosts).problems[-1]
-    [with_quorum] = find_data_ahead_of_quorum([ahead(copy)], inventory(), healthy(0))
+    [with_quorum] = diagnose(inventory(), survey(healthy(0), ahead(copy), healthy(2))).problems
     for problem in (without_quorum, with_quorum):
         assert (problem.code, problem.decisions) == ("misplaced-data", KEEP)
         assert "10 writes" in problem.summary
@@ -278,13 +279,16 @@ def test_the_printed_command_keeps_the_writes_of_a_copy(copy: DataDir) -> None:
 def test_no_flag_is_recommended_if_either_choice_loses_writes() -> None:
     host = ahead(wal_data(1, samples={32: (2, 8)}), has_diverged=True)
     without_quorum = diagnose(inventory(), survey(leaderless(0, wal_data(0)), host, emptied(2))).problems[-1]
-    [with_quorum] = find_data_ahead_of_quorum([host], inventory(), healthy(0))
+    [with_quorum] = diagnose(inventory(), survey(healthy(0), host, healthy(2))).problems
     for problem in (without_quorum, with_quorum):
         assert (problem.code, problem.decisions) == ("misplaced-data", Decisions())
         assert str(KEEP) in problem.remedy
 
 
 def test_the_writes_of_a_host_that_is_declared_lost_are_counted_and_named() -> None:
-    lost = diagnose(inventory(lost=[1]), survey(leaderless(0, wal_data(0)), ahead(NEWER), emptied(2)))
-    assert lost.acts
-    assert "up to 10 writes that no member has (keys: /app/k51 and 9 more)" in lost.loss
+    for others in ((leaderless(0, wal_data(0)), emptied(2)), (healthy(0), healthy(2))):
+        hosts = survey(*others, ahead(NEWER))
+        lost = diagnose(inventory(lost=[1]), hosts)
+        loss = str(with_missing_evidence(lost.possible_loss, hosts))
+        assert lost.acts
+        assert loss.count("up to 10 writes that no member has (keys: /app/k51 and 9 more)") == 1

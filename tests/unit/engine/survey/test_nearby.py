@@ -64,7 +64,7 @@ def test_an_emptied_host_is_ahead_of_a_quorum_that_lags(tmp_path: Path) -> None:
     copy = write_member(tmp_path / "member.bak", ENTRIES)
     [found] = read(empty_host(), copy, serving(tmp_path / "own", ENTRIES[:166], 150)).left_behind
     assert (found.data.db, found.extra.count, found.extra.has_diverged) == (None, 10, False)
-    assert found.extra.keys == tuple(f"/late/{number}" for number in range(30, 40))
+    assert (found.extra.keys[0], len(found.extra.keys) + found.extra.more_keys) == ("/late/30", 10)
 
 
 def test_a_copy_counts_although_another_history_has_overtaken_it(tmp_path: Path) -> None:
