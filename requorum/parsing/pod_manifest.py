@@ -51,12 +51,17 @@ def etcd_container(root: yaml.Node, path: str) -> yaml.MappingNode:
 
 def volumes_of(root: yaml.Node, container: yaml.Node, path: str) -> tuple[tuple[str, str], ...]:
     """Return the host directories that are mounted in a container, each with its path there. Raises ManifestError."""
+    return tuple((source, target) for _, source, target in mounts_of(root, container, path))
+
+
+def mounts_of(root: yaml.Node, container: yaml.Node, path: str) -> tuple[tuple[str, str, str], ...]:
+    """Return the same as `volumes_of`, with the volume's name before each pair."""
     try:
         spec = SafeConstructor().construct_document(root)["spec"]
         mounts = SafeConstructor().construct_document(container).get("volumeMounts")
         host_paths = {one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if one.get("hostPath")}
         return tuple(
-            (f"{host_paths[one['name']]}/{one.get('subPath') or ''}", str(one["mountPath"]))
+            (str(one["name"]), f"{host_paths[one['name']]}/{one.get('subPath') or ''}", str(one["mountPath"]))
             for one in mounts or ()
             if one["name"] in host_paths
         )

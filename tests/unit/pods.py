@@ -44,5 +44,6 @@ def container_unit(state: str = "active/running", *, forced: bool = False, fence
         user="",
         force_file=forced,
         drop_ins=drop_ins,
+        volumes=(("/var/lib/etcd", "/var/lib/etcd"),),
         advisor=Container(),
     )

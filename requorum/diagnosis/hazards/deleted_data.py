@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from requorum import invocation
 from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.container_data import check_data_on_host
 from requorum.diagnosis.hazards.other_process import member_processes
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
@@ -98,9 +99,9 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
 
 
 def check_data_directory(facts: HostFacts) -> list[Problem]:
-    """Check that a healthy member still has its data directory."""
+    """Check that a member's data is on its host and, if it is healthy, that it still has its data directory."""
     consequence = "The member works now, but loses its data at its next restart."
-    return _deleted([facts], consequence) if facts.api.is_healthy else []
+    return check_data_on_host(facts) or (_deleted([facts], consequence) if facts.api.is_healthy else [])
 
 
 def problems_before_join(anchor: HostFacts, leader: HostFacts) -> list[Problem]:

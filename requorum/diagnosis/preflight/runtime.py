@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from requorum.diagnosis.hazards.container_data import check_data_on_host
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
 
 
 def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Problem]:
-    """Return the problems of hosts whose runtime is not the `declared` one, or is not the only one enabled."""
+    """Return the problems of hosts whose runtime is not the `declared` one, is not the only one, or hides the data."""
     problems = []
     for facts in reached:
         runtime, name, evidence = facts.unit.runtime, facts.advisor.name, facts.advisor.evidence(facts)
@@ -19,6 +20,7 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
             if facts.has_data and not facts.processes:
                 problems += facts.advisor.obstacles(facts)
             continue
+        problems += check_data_on_host(facts)
         if declared not in ("auto", name):
             problems.append(
                 Problem(
@@ -60,7 +62,8 @@ def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[s
     listed = ",".join(f"{member.name}={url}" for member in members for url in member.peer_urls)
     return [
         f"{facts.name}: {conf.path} {' and '.join(faults)}. It was not edited, because that restarts a healthy member. "
-        f"At a quiet time, set --initial-cluster={listed} and --initial-cluster-state=existing there."
+        f"At a quiet time, set {conf.spell('initial-cluster')}={listed} and "
+        f"{conf.spell('initial-cluster-state')}=existing there."
     ]
 
 

@@ -16,7 +16,7 @@ from requorum.facts.containers.mounts import Volumes
 from requorum.parsing import bounded_yaml
 from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, locate_error, without_tabs
 from requorum.parsing.pod_manifest import ManifestError as ManifestError
-from requorum.parsing.pod_manifest import etcd_container, root_of, volumes_of
+from requorum.parsing.pod_manifest import etcd_container, mounts_of, root_of
 from requorum.parsing.yaml_nodes import child
 
 SAVED_MANIFEST = "/var/lib/requorum/etcd.yaml"
@@ -45,6 +45,8 @@ class Manifest:
     group: str = ""
     """The same for `runAsGroup`."""
     memory_limit: str = ""
+    volume_names: tuple[str, ...] = ()
+    """The name of each of `volumes`."""
 
     @property
     def sha256(self) -> str:
@@ -109,13 +111,15 @@ def parse(text: str, path: str) -> Manifest:
     command = " ".join(" ".join(map(str, words)).split())
     user = child(container, "securityContext", "runAsUser") or child(root, "spec", "securityContext", "runAsUser")
     group = child(container, "securityContext", "runAsGroup") or child(root, "spec", "securityContext", "runAsGroup")
+    mounts = mounts_of(root, container, path)
     return Manifest(
         text,
         command,
         PROBE in keys,
         image,
         probes_cluster="cluster-health" in probe_command,
-        volumes=volumes_of(root, container, path),
+        volumes=tuple((source, target) for _, source, target in mounts),
+        volume_names=tuple(name for name, _, _ in mounts),
         liveness_needs_quorum=_needs_quorum(child(container, PROBE)),
         startup_seconds=_patience(child(container, "startupProbe")),
         liveness_seconds=_patience(child(container, PROBE), is_starting=False),

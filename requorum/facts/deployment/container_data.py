@@ -1,10 +1,11 @@
-"""Advice for a member whose data is only in its container.
+"""Find a member's data that is only in its container, and advise how to keep it.
 
 Invariant: the commands overwrite nothing, and re-create the container only once the next one will find a whole copy.
 """
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
@@ -12,7 +13,10 @@ from shlex import quote
 
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
+from requorum.etcd.config.model import EtcdConfig, host_path
 from requorum.facts.containers.docker import Container
+from requorum.facts.containers.manifest import Manifest
+from requorum.facts.containers.mounts import Volumes
 from requorum.problems import Problem
 
 
@@ -30,6 +34,62 @@ class Unmounted:
     def placeholder(self) -> str:
         """The word that stands for the host's directory in the commands."""
         return "DIRECTORY" if self.setting == "data-dir" else "WAL_PATH"
+
+
+def find_unmounted(conf: EtcdConfig, volumes: Volumes, directory: str = "") -> list[Unmounted]:
+    """Return those of etcd's directories that are in none of a container's volumes.
+
+    `directory` is the working directory, if the settings do not show it. Without one, a relative path is not judged.
+    """
+    paths = {
+        "data-dir": conf.file_for_etcd("data-dir") or f"{conf.name}.etcd",
+        "wal-dir": conf.file_for_etcd("wal-dir"),
+    }
+    unmounted: list[Unmounted] = []
+    for setting, written in paths.items():
+        path = posixpath.normpath(posixpath.join(directory, written))
+        if not written or not path.startswith("/") or host_path(path, volumes):
+            continue
+        has_inner_volume = any(f"{target}/".startswith(f"{path}/member/") for _, target in volumes)
+        is_within_data = any(path.startswith(f"{other.path}/") for other in unmounted)
+        if not (has_inner_volume or is_within_data):
+            unmounted.append(Unmounted(setting, path, path))
+    return unmounted
+
+
+def data_in_unit(host: str, unit: str, unmounted: Sequence[Unmounted]) -> Problem:
+    """Return the problem for the container that a unit or a start command creates."""
+    places = " and ".join(directory.path for directory in unmounted)
+    summary = f"{unit} keeps etcd's data in {places}, outside the bind mounts and named volumes of its container."
+    remedy = (
+        "Do not stop the unit, because that may remove the container and its data. While the container is paused, copy "
+        f"{places} to the host with `docker cp` or `podman cp`, and mount each copy at the same path. "
+        "The copy must have the same layout, and belong to etcd's user. Writes after the copy are not in it."
+    )
+    return Problem("data-in-container", host, summary, remedy)
+
+
+def data_in_pod(host: str, conf: EtcdConfig, unmounted: Sequence[Unmounted], manifest: Manifest, path: str) -> Problem:
+    """Return the problem for the static pod whose manifest is at `path`."""
+    places = " and ".join(f"{directory.path} ({conf.spell(directory.setting)})" for directory in unmounted)
+    summary = (
+        f"etcd keeps its data in {places}, outside the hostPath volumes of its pod. It is lost when the container ends."
+    )
+    data_volumes = []
+    for name, (source, target) in zip(manifest.volume_names, manifest.volumes, strict=True):
+        if not source.startswith("/etc/"):
+            data_volumes.append(f"{name} (hostPath {source.rstrip('/')}, mounted at {target})")
+    if data_volumes:
+        summary += f" The pod has the volume {' and the volume '.join(data_volumes)}."
+    wanted = " and ".join(directory.path for directory in unmounted)
+    remedy = (
+        "If etcd has accepted writes that you need, first save them on the host with `etcdctl snapshot save`, because the "
+        f"next step restarts it. Then, on one host at a time, give the pod a volume for {wanted} in {path}: set its "
+        "`hostPath` to the host's directory with the data that you want, and its `mountPath` to that setting's value. "
+        "Or change the setting back to a path in a volume.\n"
+        "Rerun afterwards. If no member has the data that you want then, add `--restore SNAPSHOT`."
+    )
+    return Problem("data-in-container", host, summary, remedy)
 
 
 def data_in_container(

@@ -27,7 +27,6 @@ from requorum.etcd.config.model import (
     Launch,
     MissingFileError,
     NotEtcdError,
-    host_path,
 )
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
@@ -37,6 +36,7 @@ from requorum.facts.containers.docker import DOCKER, Container
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import compose_settings, container_engine
 from requorum.facts.deployment.config_files import paths_of
+from requorum.facts.deployment.container_data import data_in_unit, find_unmounted
 from requorum.facts.deployment.discovery import USUAL_DATA, Candidate, Discovered
 from requorum.facts.deployment.discovery_errors import (
     DiscoveryError,
@@ -459,19 +459,11 @@ def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
 
 def require_data_on_host(host: str, unit: str, conf: EtcdConfig) -> None:
     """Raise DiscoveryError if a unit's container has etcd's data in no volume that the next container would get."""
-    launch, inside = conf.launch, conf.file_for_etcd("data-dir").rstrip("/")
-    if not (launch and launch.image and inside.startswith("/")) or host_path(inside, launch.volumes):
+    launch = conf.launch
+    if not (launch and launch.image) or any("--volumes-from" in text for text in conf.texts.values()):
         return
-    has_inner_volume = any(target.startswith(f"{inside}/") for _, target in launch.volumes)
-    if has_inner_volume or any("--volumes-from" in text for text in conf.texts.values()):
-        return
-    summary = f"{unit} keeps etcd's data in {inside}, which is in no bind mount or named volume of its container."
-    remedy = (
-        "Do not stop the unit, because that may remove the container and its data. Copy the directory to the host with "
-        f"`docker cp` or `podman cp` while the container is paused, and mount the copy at {inside}. "
-        "The copy must have `member` at its top, and belong to etcd's user. Writes after the copy are not in it."
-    )
-    raise DiscoveryError(Problem("data-in-container", host, summary, remedy))
+    if unmounted := find_unmounted(conf, launch.volumes):
+        raise DiscoveryError(data_in_unit(host, unit, unmounted))
 
 
 def _usual_file(host: str, found: Discovered, unit: str) -> Deployment:

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.diagnosis.hazards.deleted_data import check_data_directory, process_with_detached_files
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.survey.surveyor import Surveyor
+from requorum.etcd.config.model import Launch, variable_of
 from requorum.facts.containers.manifest import ManifestError
 from requorum.facts.containers.mounts import remapped_directories
 from requorum.facts.deployment.runtime import MANIFEST
@@ -78,7 +79,8 @@ def test_data_that_only_etcd_sees_is_not_reported_as_gone(tmp_path: Path, kind: 
         "service": by_service(f"{ssd}:{place}:rbind"),
     }[kind]
     for log in (False, True):
-        host = replace(surveyed(tmp_path, runs, log=log), conf=conf(2))  # the recording has another address
+        settings = conf(2, ETCD_DATA_DIR=str(place))  # the recording has another address
+        host = replace(surveyed(tmp_path, runs, log=log), conf=settings)
         found = diagnose(inventory(), survey(stopped(0, data(0, last=(2, 90))), emptied(1), host))
         assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
         assert f"`mount --bind {ssd} {place}`" in "\n".join((*found.proof, *found.advice))
@@ -120,6 +122,27 @@ def test_data_that_only_etcd_sees_is_not_reported_as_gone(tmp_path: Path, kind: 
 def test_host_directory_is_resolved(runs: str, there: str) -> None:
     read = parse_conf("ETCD_DATA_DIR=/var/lib/etcd/\n")
     assert list(remapped_directories(read, parse_unit(runs).volumes)) == ([(there, "/var/lib/etcd")] if there else [])
+
+
+@pytest.mark.parametrize("kind", ["container", "openshift", "kubeadm"])
+@pytest.mark.parametrize("setting", ["data-dir", "wal-dir"])
+def test_a_directory_outside_every_volume_is_refused(kind: str, setting: str) -> None:
+    """The member serves, and has files open that the host does not show. No mount is at fault."""
+    unit = parse_unit(by_container(AS_INSTALLED) if kind == "container" else by_pod("/var/lib/etcd"))
+    hidden = replace(process(), only_open=(OpenFile(7, "/var/lib/etcd-new/0.wal (not seen from the host)"),))
+    host = replace(healthy(0), unit=unit)
+    assert check_data_directory(host) == []
+    settings = conf(0, **{variable_of(setting): "/var/lib/etcd-new"})
+    if kind == "kubeadm":
+        settings = replace(settings, launch=Launch("etcd", image="etcd", volumes=unit.volumes))
+    host = replace(host, conf=settings, processes=(hidden,))
+    diagnosis = diagnose(inventory(), survey(host, healthy(1), healthy(2)))
+    [problem] = diagnosis.problems
+    assert (diagnosis.verdict, problem.code) == (Verdict.UNPROVEN, "data-in-container")
+    assert check_data_directory(host) == [problem]
+    assert "/var/lib/etcd-new" in problem.summary
+    assert kind == "container" or "master-data (hostPath /var/lib/etcd, " in problem.summary
+    assert "mounted over" not in "".join((*diagnosis.proof, *diagnosis.advice))
 
 
 def test_separate_wal_directory_in_a_volume() -> None:
