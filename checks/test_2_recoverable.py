@@ -12,6 +12,7 @@ from requorum.api import (
     check_compatible,
     check_data_directory,
     check_host,
+    check_launcher_scripts,
     check_reaches_peer,
     describe_left_out,
     note_each,
@@ -33,6 +34,8 @@ def test_could_be_changed(host: Host, cluster: Cluster) -> None:
         problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)
         upgrades = host.facts.advisor.image_problems(host.facts)  # An upgrade that is being prepared is no fault.
         require(problem for problem in problems if problem not in upgrades)
+    with precondition("no script that starts etcd would delete its data"):
+        require(check_launcher_scripts(cluster, host.facts))
     with precondition("files can be written, and etcd's programs run in a sandbox"):
         require(try_requirements(cluster, host.facts))
     note_each(requirement_notes(host.facts))

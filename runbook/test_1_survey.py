@@ -19,6 +19,7 @@ from requorum.api import (
     check_forceable,
     check_host,
     check_joinable,
+    check_launcher_scripts,
     check_quota,
     check_reaches_peer,
     check_restored_host,
@@ -67,6 +68,8 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     """
     with precondition("the host can be changed safely"):
         require(uncorrected(cluster.run, [*check_changeable(host, cluster), *check_fit_for_role(host, cluster)]))
+    with precondition("no script that starts etcd would delete its data"):
+        require(check_launcher_scripts(cluster, host.facts))
     note_each(unknown_version_notes(host.facts))
     note_each(consistent_index_notes(host.facts))
     if host.name == cluster.diagnosis.survivor:

@@ -93,6 +93,7 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
+from requorum.engine.launcher_scripts.checks import check_launcher_scripts, try_fence
 from requorum.engine.requirements.trials import requirement_notes, try_requirements
 from requorum.engine.roles import Role, Roles, role
 from requorum.engine.survey.coverage import describe_left_out

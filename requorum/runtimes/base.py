@@ -58,6 +58,10 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         """Remove the fence from a host whose etcd is to remain stopped."""
         return self.unfence(facts)
 
+    def try_fence(self, facts: HostFacts, scripts: str) -> list[Change]:
+        """Verify on a fenced host without data that `scripts`, which start etcd, cannot undo the fence."""
+        return []
+
     def save_settings(self, facts: HostFacts) -> list[Change]:
         """Save on the host the settings that a later run could not read while etcd is stopped."""
         return []

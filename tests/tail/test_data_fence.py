@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from requorum.runtimes.data_only.changes import PlaceFence, RemoveFence, StartLauncher, StopLauncher
+from requorum.runtimes.data_only.changes import PlaceFence, RemoveFence, StartLauncher, StopLauncher, TryFence
 from tests.unit.local_shell import LocalShell
 
 
@@ -33,9 +33,14 @@ def run(etcds, tmp_path):
     data = tmp_path / "data"
     variables = {"etcd_launcher": "commands", "etcd_data_dir": str(data), "etcd_fence": f"{data}/proxy"}
 
+    variables["etcd_wal_dir"] = f"{data}/member/wal"
+    variables["etcd_log_files"] = "/var/log/requorum-start.log"
+
     def run(start, stop, check):
+        start = start.format(etcd=f"{programs}/etcd --data-dir {data}", data=data)
         changes = {
-            "start": StartLauncher("host", start.format(etcd=f"{programs}/etcd --data-dir {data}"), stop, serves=False),
+            "start": StartLauncher("host", start, stop, serves=False),
+            "try": TryFence("host", start, stop, "/start.py"),
             "fence": PlaceFence("host", f"{data}/proxy"),
             "unfence": RemoveFence("host", f"{data}/proxy"),
             "stop": QuickStop("host", command=stop),
@@ -44,7 +49,7 @@ def run(etcds, tmp_path):
             (tmp_path / name).write_text(change.script())
         (tmp_path / "all").write_text(f"""set -e
 ip link set lo up
-for directory in /run /var/log; do mount -t tmpfs none $directory; done
+for directory in /run /var/log /var/lib; do mount -t tmpfs none $directory; done
 mkdir data && mount -t tmpfs none data
 bash start || {{ ! pidof etcd && exit 3; }}
 bash fence
@@ -93,3 +98,32 @@ def test_an_etcd_that_starts_on_other_data_is_stopped_again(run):
     result = run("{etcd}-other", "kill $(pidof etcd)", "true")
     assert result.exit == 3
     assert "data-other/member/snap/db instead" in result.stderr
+
+
+REFUSED = "grep /start.py /var/lib/requorum/launcher-deletes-data && [ -f data/proxy ] && ! pidof etcd"
+
+
+@pytest.mark.parametrize(
+    ("start", "check"),
+    [
+        ("{etcd}", 'bash try && [ "$(ls -A data)" = proxy ] && [ -e /run/requorum-stopped ]'),
+        ("{etcd} || [ ! -f {data}/proxy ] || rm -r {data}/member", f"! bash try && {REFUSED}"),
+        ("rm -f {data}/proxy; {etcd}", f"! bash try && {REFUSED} && [ ! -e data/member/wal ]"),
+    ],
+)
+def test_the_trial_shows_whether_a_launcher_leaves_the_fence_and_the_data(run, start, check):
+    result = run(start, "kill $(pidof etcd)", f"rm -rf data/member; {check}")
+    assert result.exit == 0, result.stderr
+
+
+def test_a_launcher_that_deletes_the_data_at_its_start_is_stopped(run):
+    check = "mkdir -p data/member/wal; touch data/member/wal/0.wal; ! bash start && [ -f data/proxy ] && ! pidof etcd"
+    result = run("rm -rf {data}/member; {etcd}", "kill $(pidof etcd)", check)
+    assert result.exit == 0, result.stderr
+    assert "has removed the member's data" in result.stderr
+
+
+def test_a_stop_fails_if_the_launcher_has_removed_the_fence(run, tmp_path):
+    result = run("{etcd}", f"rm {tmp_path}/data/proxy; kill $(pidof etcd)", '[ ! "$stopped" ] && [ -f data/proxy ]')
+    assert result.exit == 0, result.stderr
+    assert "has removed the fence" in result.stderr

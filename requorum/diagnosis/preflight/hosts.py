@@ -46,12 +46,8 @@ LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:
 
 _PEER_URLS = "initial-advertise-peer-urls"
 _MAX_LISTED = 3
-_DATA_ENTRY = re.compile(
-    rf"(member|snap|wal|proxy|etcd|backup|{BACKUP_STEM}|lost\+found).*|.*\.(db|bak|old|tar|gz|tgz)"
-)
-"""Names to expect in an emptied data directory, from etcd, Requorum or an operator who moved etcd's files aside."""
 _WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+found).*")
-"""The same for a separate WAL directory."""
+"""Names to expect in an emptied WAL directory, from etcd, Requorum or an operator who renamed its files."""
 
 
 def check_host(
@@ -529,28 +525,14 @@ def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
 
 
 def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:
-    """Return a problem if a joining host's emptied directory seems not to be etcd's, since its content is moved aside.
-
-    A directory owned by a dedicated etcd user is etcd's. If etcd runs as root, as in a container, the owner proves nothing.
-    """
-    machine, problems = facts.machine, []
-    owned = facts.unit.user not in ("", "root") and machine.wrong_owner != facts.conf.data_dir
-    unrelated = [name for name in machine.data_entries if not _DATA_ENTRY.fullmatch(name)]
-    if unrelated and not owned and "member" not in machine.data_entries and not machine.system_dirs_in_data:
-        problems.append(_unrelated_files(facts, f"data directory {facts.conf.data_dir}", "data-dir", unrelated))
+    """Return a problem if a joining host's emptied WAL directory seems not to be etcd's. etcd replaces all of it."""
+    machine = facts.machine
     unrelated = [name for name in machine.wal_entries if not _WAL_ENTRY.fullmatch(name)]
-    if unrelated and not machine.data_has_wal and not machine.system_dirs_in_wal:
-        problems.append(_unrelated_files(facts, f"WAL directory {facts.conf.wal_dir}", "wal-dir", unrelated))
-    return problems
-
-
-def _unrelated_files(facts: HostFacts, directory: str, setting: str, names: Sequence[str]) -> Problem:
-    return Problem(
-        "data-dir-not-dedicated",
-        facts.name,
-        f"The {directory} contains no etcd data, but it has other files: {_abbreviate(names)}.",
-        f"If it is not etcd's directory, correct {facts.conf.locate(setting)}. Otherwise move those files away.",
-    )
+    if not unrelated or machine.data_has_wal or machine.system_dirs_in_wal:
+        return []
+    summary = f"The WAL directory {facts.conf.wal_dir} contains no etcd data, but it has other files: {_abbreviate(unrelated)}."
+    remedy = f"If it is not etcd's directory, correct {facts.conf.locate('wal-dir')}. Otherwise move those files away."
+    return [Problem("data-dir-not-dedicated", facts.name, summary, remedy)]
 
 
 def _abbreviate(names: Sequence[str]) -> str:

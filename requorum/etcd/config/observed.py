@@ -17,6 +17,8 @@ RECORD = "/var/lib/requorum/observed.json"
 _RECORD_VERSION = 1
 FENCE_NAME = "proxy"
 """The plain file in a data directory with which etcd exits before it opens a port or its data."""
+DELETION_NOTE = "/var/lib/requorum/launcher-deletes-data"
+"""Says that the launcher was seen removing files in the data directory. No run continues until the operator removes it."""
 START_OUTPUT = "/var/log/requorum-start.log"
 """Receives the output of a start command. That includes etcd's log, unless the command sends it elsewhere."""
 
@@ -94,7 +96,8 @@ class ObservedSource(ConfigSource):
         raise ConfigError(f"Requorum does not edit the settings of {self.launcher.name}.")
 
     def spell(self, setting: str) -> str:
-        return f"--{setting}"
+        """Return the bare name. The launcher may set it as a flag or as a variable, and etcd refuses to start with both."""
+        return setting
 
     def record(self) -> str:
         """Return the content of `RECORD`. Plans show it, so it has no tokens, and none of the operator's own commands."""

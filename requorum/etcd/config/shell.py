@@ -22,7 +22,7 @@ _BRACES = r"\$\{(?:[^{}]|\{[^{}]*\})*\}"
 # The lookahead and its back reference match without backtracking, which would take exponential time on an unclosed quote.
 # Python 3.10 has no possessive quantifier.
 _DOUBLE_QUOTED = rf'"(?=(?P<quoted>(?:\\.|{_SUBSTITUTION}|[^"\\])*))(?P=quoted)"'
-_TOKEN = re.compile(
+TOKEN = re.compile(
     rf"""(?P<skip>(?:[ \t]|\\\n)+|\#[^\n]*)
     |(?P<document><<-?\s*["']?(?P<end>\w+)["']?.*?\n\s*(?P=end)(?=\n|\Z))
     |(?P<redirect>\d*(?:&>>?|[<>]&|<<<|>>|[<>]))
@@ -30,7 +30,7 @@ _TOKEN = re.compile(
     |(?P<word>(?:\\.|'[^']*'|{_DOUBLE_QUOTED}|{_SUBSTITUTION}|{_BRACES}|[^ \t\n;&|()<>"'\\])+)""",
     re.VERBOSE | re.DOTALL,
 )
-_EXPANSION = re.compile(rf"{_SUBSTITUTION}|{_BRACES}|\$(?:[A-Za-z_]\w*|[\d@*#?$!])")
+EXPANSION = re.compile(rf"{_SUBSTITUTION}|{_BRACES}|\$(?:[A-Za-z_]\w*|[\d@*#?$!])")
 _PARAMETER = re.compile(r"\$\{?(\w+|[@*])(?:(:?[-=?+])(.*))?(?(2)\}|\}?)", re.DOTALL)
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=")
 _HOSTNAME = re.compile(r"(?:\$\(|`)\s*(?:(?:/usr)?/bin/)?(?:hostname( -s| --short)?|uname -n)\s*[)`]")
@@ -53,7 +53,7 @@ def _statements(script: Traced, files: Files) -> Iterator[tuple[str, list[Traced
     script = tuple(one for one in script if one.char)
     text, at, operator, words, is_target = plain(script), 0, "", list[Traced](), False
     while at < len(text):
-        token = _TOKEN.match(text, at)
+        token = TOKEN.match(text, at)
         if token is None:
             raise ConfigError(f"{files.where(script[at:][:1])}: expected a closing quote.")
         if token["word"] and not is_target:
@@ -229,7 +229,7 @@ class _Shell:
         text, at, quote = plain(word), 0, ""
         fields: list[list[Char]] = [[]]
         while at < len(text):
-            char, found = text[at], _EXPANSION.match(text, at) if quote != "'" else None
+            char, found = text[at], EXPANSION.match(text, at) if quote != "'" else None
             if found:
                 for one in self._expansion(word[at : found.end()]):
                     if one is None or (split and not quote and one.char.isspace()):

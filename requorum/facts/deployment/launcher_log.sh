@@ -1,6 +1,8 @@
 # shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
 # Read the log of a member whose data alone is changed. It needs `docker_is_up`.
 
+exit_at_fence='member and proxy directories|/proxy(/\.touch)?: not a directory|v2 http proxy has'
+
 add_times() {  # puts its time before each of etcd's lines. A line without one gets that of the previous line.
     awk -v zone="$(env -u TZ date +%z)" '
         match($0, /"ts":"[^"]+/) {time = substr($0, RSTART + 6, RLENGTH - 6)}
@@ -24,5 +26,5 @@ read_launcher_log() {
 }
 
 launcher_log() {  # prints the last $1 lines, each after its time. An exit at the fence is no fault, and is left out.
-    read_launcher_log "$1" | grep -avE 'member and proxy directories|/proxy(/\.touch)?: not a directory|v2 http proxy has'
+    read_launcher_log "$1" | grep -avE "$exit_at_fence"
 }

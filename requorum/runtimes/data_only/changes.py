@@ -2,7 +2,10 @@
 
 Invariant: while the fence exists, no new etcd opens the data. etcd lists its data directory before it opens a port or a
 file. If it finds `proxy` next to `member`, it exits. If it finds only `proxy`, it tries to be a v2 proxy, which fails
-because that is a plain file. So the fence holds under any launcher, and also while the data is being replaced.
+because that is a plain file. So the fence also holds while the data is being replaced.
+
+A launcher's script may remove the fence or the data. If that is seen, the launcher is stopped, the fence is put back, and
+`DELETION_NOTE` keeps later runs from continuing.
 """
 
 from __future__ import annotations
@@ -16,14 +19,17 @@ from requorum.changes.base import LABELLED, ScriptChange, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.changes.start_log import WATCH_LOG
-from requorum.etcd.config.observed import START_OUTPUT
+from requorum.etcd.config.observed import DELETION_NOTE, START_OUTPUT
 from requorum.etcd.storage.wal import sandbox_log
+from requorum.facts.deployment.runtime import LOG
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
 from requorum.remote.script import UNLISTED
 
-_FUNCTIONS = UNLISTED + IS_RUNNING + ONLY_OPEN + CLOSE_STALLED + shell_script("runtimes/data_only/launcher.sh")
 _NOTICE = "Requorum keeps etcd from starting with this file, and removes it when this member may run again."
+_FUNCTIONS = f"""{UNLISTED}{IS_RUNNING}{ONLY_OPEN}{CLOSE_STALLED}
+fence_text={quote(_NOTICE)} deletion_note={DELETION_NOTE}
+{shell_script("runtimes/data_only/launcher.sh")}"""
 _SEGMENT_BYTES = 64_000_000
 """What etcd preallocates. A shorter segment would look truncated."""
 
@@ -39,7 +45,7 @@ class PlaceFence(ScriptChange):
         return f"[ -f {quote(self.path)} ]"
 
     def act(self) -> str:
-        return f"{_FUNCTIONS}place_fence {quote(_NOTICE)}"
+        return f"{_FUNCTIONS}place_fence"
 
     def after(self, facts: HostFacts) -> HostFacts:
         return with_own_file(facts, self.path, present=True)
@@ -75,7 +81,32 @@ class StopLauncher(StopEtcd):
         return f"{_FUNCTIONS}is_stopped"
 
     def act(self) -> str:
-        return f"stop_member {quote(self.command)} {int(self.patience)} {int(self.seconds)}"
+        return f"""watch_data
+stop_member {quote(self.command)} {int(self.patience)} {int(self.seconds)} || return 1
+is_data_kept || {{ report_deletion "the member's data in $etcd_data_dir when etcd stopped"; return 1; }}
+[ -f "$etcd_fence" ] || report_deletion "the fence $etcd_fence\""""
+
+
+@dataclass(frozen=True)
+class TryFence(ScriptChange):
+    """Let the launcher start etcd on a fenced host without data, and fail if it removes the fence or a member's file."""
+
+    command: str
+    stop_command: str
+    scripts: str = field(compare=False, repr=False)
+    """What the error blames."""
+
+    seconds = 90
+
+    def describe(self) -> str:
+        return f"{self.command}    (etcd must exit at the fence)\n{self.stop_command}"
+
+    def test(self) -> str:
+        return '[ -n "$has_passed" ]'
+
+    def act(self) -> str:
+        arguments = shlex.join([self.command, self.stop_command, START_OUTPUT, self.scripts])
+        return f"{_FUNCTIONS}{LOG}{MOVE_FUNCTIONS}try_fence {arguments} && has_passed=yes"
 
 
 @dataclass(frozen=True)
@@ -98,13 +129,16 @@ class StartLauncher(Start):
     def act(self) -> str:
         seconds = int(self.patience)
         arguments = shlex.join([self.command, self.stop_command, START_OUTPUT])
-        return f"""{self.define_is_receiving()}{WATCH_LOG}launch_member {arguments} || return 1
+        return f"""{self.define_is_receiving()}{WATCH_LOG}watch_data
+launch_member {arguments} || return 1
 end=$((SECONDS + {seconds}))
 is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
 {self.exit_if_stalled()}until holds; do
+  require_data_kept {quote(self.stop_command)} || return 1
   if runs_on_other_data || keeps_failing || is_late; then show_failure; explain_start {arguments}; return 1; fi
   sleep 0.1
-done"""
+done
+require_data_kept {quote(self.stop_command)}"""
 
     @property
     def seconds(self) -> float:

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
 # Stop and start etcd through its launcher. A command is judged by its effect on etcd, and not by its exit code.
 #
-# It needs `is_own_etcd`, `etcd_lives`, `has_open` and `close_stalled`.
+# It needs `is_own_etcd`, `etcd_lives`, `has_open` and `close_stalled`, and the variables `fence_text` and `deletion_note`.
 
 stopped_note=/run/requorum-stopped  # Exists from a completed stop until the next start or boot.
 
@@ -110,10 +110,10 @@ beneath_mount() {
 }
 
 # shellcheck disable=SC2016
-place_fence() {  # $1: the file's text. On a full disk, an empty file is enough.
+place_fence() {  # On a full disk, an empty file is enough.
     rm -f "$stopped_note"
     beneath_mount 'mkdir -p "$(dirname "$1")" && dd if=/dev/null of="$1" conv=notrunc,fsync status=none'  # It may be read-only.
-    (set -o noclobber && echo "$1" > "$etcd_fence")
+    (set -o noclobber && echo "$fence_text" > "$etcd_fence")
     [ -f "$etcd_fence" ] && sync "$etcd_fence" "$etcd_data_dir"
 }
 
@@ -126,21 +126,88 @@ remove_fence() {
 
 # Remove the fence, and run the start command $1 unless etcd is running. $2 is the stop command, and file $3 gets the output.
 launch_member() {
-    local scope=()
     if [[ $etcd_launcher != commands && ! -e $stopped_note ]] && ! etcd_lives; then
         detach "$2" timeout -k 1 20 > /dev/null 2>&1  # A launcher ignores a start while it waits after a crash.
         wait $!
     fi
     rm -f "$stopped_note" && remove_fence || return 1
     output_size=$(stat -c %s "$3" 2> /dev/null)
-    ! runs_on_own_data || return 0
+    runs_on_own_data || run_start_command "$1" "$3"
+}
+
+run_start_command() {  # File $2 gets the output of command $1.
+    local scope=()
     [ -z "$etcd_unit" ] || systemctl reset-failed "$etcd_unit" 2> /dev/null
     # systemd may end every process of an SSH session with it.
     if [ "$etcd_launcher" = commands ] && systemd-run --scope --quiet true 2> /dev/null; then
         scope=(systemd-run --scope --quiet)
     fi
-    (umask 077 && : >> "$3") || return 1
-    detach "$1" "${scope[@]}" >> "$3" 2>&1
+    (umask 077 && : >> "$2") || return 1
+    detach "$1" "${scope[@]}" >> "$2" 2>&1
+}
+
+name_scripts() {
+    if [ -n "$etcd_engine" ]; then
+        timeout 10 "$etcd_engine" container inspect -f '{{.Path}} in the container {{.Name}}' "$etcd_container"
+    else
+        echo "${etcd_definition_files//$'\n'/, }"
+    fi 2> /dev/null
+}
+
+# Fence the stopped member again, because its launcher has removed $1. $2 names the scripts, if the caller knows them.
+report_deletion() {
+    local scripts=${2:-$(name_scripts)}
+    local finding="etcd's launcher has removed $1. Look at ${scripts:-what the start command runs}."
+    [ -d "$etcd_data_dir" ] || install -d -m 700 -o "${etcd_user:-root}" "$etcd_data_dir"
+    place_fence
+    mkdir -p "${deletion_note%/*}" && echo "$finding" > "$deletion_note" && sync "$deletion_note"
+    echo "$finding"
+    echo "The launcher was stopped, and the fence is back. Do not start it. Change it so that it removes nothing there."
+    echo "Requorum does not continue until you have also removed $deletion_note."
+    return 1
+} >&2
+
+watch_data() {  # An open file keeps its inode, so a new database or WAL cannot be taken for the old one.
+    watched=
+    ! compgen -G "$etcd_wal_dir/*.wal" > /dev/null || exec {watched}< "$etcd_wal_dir"
+}
+
+is_data_kept() {
+    [[ -z $watched || $etcd_wal_dir -ef /proc/$BASHPID/fd/$watched ]]
+}
+
+require_data_kept() {  # Without its data, etcd may bootstrap an empty cluster, so run the stop command $1 then.
+    ! is_data_kept || return 0
+    place_fence
+    stop_member "$1" 10 20
+    report_deletion "the member's data in $etcd_data_dir at its start"
+}
+
+last_exit_at_fence() {
+    read_launcher_log 50 2> /dev/null | grep -aE "$exit_at_fence" | tail -n 1
+}
+
+# Run the start command $1 on a fenced host without data, until shortly after etcd has exited. Then run the stop command $2.
+# File $3 gets the output, and $4 names the scripts. A file in `member` stands for the data.
+try_fence() {
+    local member=$etcd_data_dir/member
+    local end=$((SECONDS + 6)) earlier lost=''
+    earlier=$(last_exit_at_fence)
+    mkdir_like "$etcd_data_dir" "$member" && : > "$member/requorum.tmp" && rm -f "$stopped_note" || return 1
+    run_start_command "$1" "$3" || return 1
+    while [[ -f $etcd_fence && -e $member/requorum.tmp ]] && ((SECONDS < end)); do
+        if ((end > SECONDS + 2)) && [ "$(last_exit_at_fence)" != "$earlier" ]; then end=$((SECONDS + 2)); fi
+        sleep 0.1
+    done
+    stop_member "$2" 10 60 || return 1
+    [ -e "$member/requorum.tmp" ] || lost="a test file in $member"
+    [ -f "$etcd_fence" ] || lost="the fence $etcd_fence"
+    rm -f "$member/requorum.tmp"
+    rmdir "$member" 2> /dev/null
+    [ -n "$lost" ] || return 0
+    # Without the fence, etcd may have made an empty member, which no later run must take for data.
+    [ ! -d "$member/wal" ] || mv -T "$member" "$etcd_data_dir/openshift-backup-trial-$(date +%s)"
+    report_deletion "$lost" "$4"
 }
 
 runs_on_other_data() {  # succeeds if an etcd has opened another database than the member's

@@ -20,7 +20,14 @@ from requorum.facts.machine.advisor import ManualStep, ProgramAdvice
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import Runtime, check_unit_enabled, format_steps, kill_if_hung, numeric_user
-from requorum.runtimes.data_only.changes import PlaceFence, RemoveFence, StartLauncher, StopLauncher, WriteFirstWal
+from requorum.runtimes.data_only.changes import (
+    PlaceFence,
+    RemoveFence,
+    StartLauncher,
+    StopLauncher,
+    TryFence,
+    WriteFirstWal,
+)
 from requorum.runtimes.image_tools import ExtractTools
 
 _STOPPED_NOTE = "/run/requorum-stopped"
@@ -73,6 +80,13 @@ class DataOnly(Runtime):
 
     def unfence(self, facts: HostFacts) -> list[Change]:
         return [RemoveFence(facts.name, facts.unit.runtime.fence)]
+
+    def try_fence(self, facts: HostFacts, scripts: str) -> list[Change]:
+        launcher = _launcher(facts)
+        stop = launcher.stop
+        if launcher.kind == "container":  # A script often ignores SIGTERM, and there is no data to save.
+            stop = f"{launcher.engine} stop -t 0 {shlex.quote(facts.unit.runtime.container)}"
+        return [TryFence(facts.name, launcher.start, stop, scripts)]
 
     def save_settings(self, facts: HostFacts) -> list[Change]:
         return [_SaveSettings(facts.name, RECORD, _source(facts).record(), mode="0600")]

@@ -372,29 +372,9 @@ def joiner(entries: tuple[str, ...], **more: object) -> HostFacts:
     ],
     ids=["etcd is root", "not owned by etcd's user", "user unknown"],
 )
-def test_joiner_with_unrelated_files_in_its_data_directory_is_refused(host: HostFacts) -> None:
-    [problem] = check_joinable(host, healthy(0), ())
-    assert "/var/lib/etcd contains no etcd data, but it has other files: containers, image, network and 1 more" in str(
-        problem
-    )
-    assert "correct ETCD_DATA_DIR in /etc/etcd/etcd.conf. Otherwise move those files away" in str(problem)
-
-
-@pytest.mark.parametrize(
-    "entries",
-    [
-        ("member", "notes.txt"),
-        ("member.bak", "snapshot.db", "backup-2026", "lost+found", "openshift-backup-requorum-r1", "etcd-old", "proxy"),
-        (),
-    ],
-)
-def test_leftovers_next_to_etcd_data_are_accepted(entries: tuple[str, ...]) -> None:
-    """They are moved aside with the data, not deleted."""
-    assert check_joinable(replace(joiner(entries), unit=BY_ROOT), healthy(0), ()) == []
-
-
-def test_directory_owned_by_the_etcd_user_is_accepted() -> None:
-    assert check_joinable(joiner(("notes.txt", ".bash_history")), healthy(0), ()) == []
+def test_other_files_in_a_joiners_data_directory_are_accepted(host: HostFacts) -> None:
+    """They stay where they are. A launcher may need them."""
+    assert check_joinable(host, healthy(0), ()) == []
 
 
 def test_emptied_wal_directory_with_unrelated_files_is_refused() -> None:

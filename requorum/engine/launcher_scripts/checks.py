@@ -1,0 +1,37 @@
+"""What the steps need from this subject. A host that starts a plain etcd imports nothing else of it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from requorum.changes import Change
+from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.roles import Role
+from requorum.facts.host import HostFacts
+from requorum.problems import Problem
+from requorum.runtimes.registry import runtime_of
+
+if TYPE_CHECKING:
+    from requorum.engine.launcher_scripts.facts import LauncherScripts
+
+
+def check_launcher_scripts(cluster: Cluster, facts: HostFacts) -> list[Problem]:
+    """Return a problem if a script that starts etcd on this host could delete data in a recovery. Raises RemoteError."""
+    has_script = any(text.startswith("#!") for text in facts.conf.texts.values())
+    if facts.advisor.edits_settings and not (facts.image or has_script):
+        return []
+    keeps_data = facts.has_data and facts.name not in cluster.diagnosis.others
+    is_restored = facts.name in cluster.run.hosts(Role.RESTORED)
+    return _scripts_of(cluster, facts).problems(starts_on_data=keeps_data or is_restored)
+
+
+def try_fence(cluster: Cluster, facts: HostFacts) -> list[Change]:
+    """Return the trial of a host's fence; nothing if its launcher starts etcd directly. Raises RemoteError."""
+    scripts = _scripts_of(cluster, facts)
+    return [] if scripts.starts_etcd_directly else runtime_of(facts).try_fence(facts, scripts.description)
+
+
+def _scripts_of(cluster: Cluster, facts: HostFacts) -> LauncherScripts:
+    from requorum.engine.launcher_scripts.facts import LauncherScripts
+
+    return LauncherScripts(cluster.run.remotes[facts.name], facts)

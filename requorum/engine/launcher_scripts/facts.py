@@ -1,0 +1,199 @@
+"""Read the commands and scripts that start a member, on its host and in its container."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Mapping
+from functools import cached_property
+
+from requorum.bundle import shell_script
+from requorum.engine.launcher_scripts import rules
+from requorum.engine.launcher_scripts.rules import Layout
+from requorum.engine.launcher_scripts.shell import Effects, FileTest, Shell
+from requorum.etcd.config.model import host_path
+from requorum.etcd.config.observed import DELETION_NOTE, launcher_of
+from requorum.etcd.config.shell import SHELLS
+from requorum.etcd.config.traced import UNKNOWN
+from requorum.facts.containers import docker
+from requorum.facts.containers.docker import Container
+from requorum.facts.deployment import config_files, foreign
+from requorum.facts.host import HostFacts
+from requorum.problems import Problem
+from requorum.remote import Remote
+from requorum.remote.answers import parse_answer
+from requorum.remote.recording import filtered, omitted
+
+_COMMAND = re.compile(r"(?m)^[ \t]*(?:Exec(?:Start|Stop)\w*|command)[ \t]*=[ \t]*[-+!:]*((?:.*\\\n)*.+)")
+"""Matches a command in a unit or in supervisord's configuration."""
+_ENVIRONMENT = re.compile(r"(?m)^[ \t]*[Ee]nvironment[ \t]*=(.*)")
+_SERVICE_SUPERVISORS = ("runsv", "supervise", "s6-supervise")
+"""These run the scripts `run` and `finish` in their working directory."""
+
+
+class LauncherScripts:
+    """What starts etcd on one host. Each file is read once. Every method raises RemoteError."""
+
+    def __init__(self, remote: Remote, facts: HostFacts) -> None:
+        self._remote = remote
+        self._facts = facts
+        self._launcher = launcher_of(facts.conf)
+        self._host_texts = dict(facts.conf.texts)
+        self._container_texts: dict[str, str] = {}
+
+    def problems(self, *, starts_on_data: bool) -> list[Problem]:
+        """Return why the launcher would delete data in a recovery.
+
+        Where the settings can be edited, the fence keeps the launcher itself from running. Only a missing marker matters
+        there, and only with `starts_on_data`: a joiner starts empty in any case.
+        """
+        facts = self._facts
+        if not facts.conf.data_dir or not (self._launcher or starts_on_data) or facts.advisor.is_run_by_kubelet:
+            return []
+        if note := self._answers.get("note"):
+            return [rules.describe_note(facts.name, note)]
+        name = self._launcher.name if self._launcher else facts.unit.runtime.unit
+        dangers = [(rules.find_danger(self._follow_host, self._host_layout, self._test_on_host), name)]
+        if self._container:
+            danger = rules.find_danger(self._follow_container, self._container_layout, self._test_in_container)
+            dangers.append((danger, f"in the container {self._container.name}"))
+        return [
+            rules.describe(facts.name, danger, facts.conf.data_dir, launcher)
+            for danger, launcher in dangers
+            if danger and (self._launcher or danger.marker)
+        ]
+
+    @property
+    def starts_etcd_directly(self) -> bool:
+        """Whether no script or unknown program runs between the launcher and etcd."""
+        on_host = self._follow_host({})
+        innermost = self._follow_container({}) if self._container else on_host
+        return innermost.runs_etcd and not (on_host.scripts or innermost.scripts)
+
+    @property
+    def description(self) -> str:
+        """The scripts and the launcher, as a phrase."""
+        programs = self._follow_host({}).scripts
+        if self._container:
+            programs += self._follow_container({}).scripts or self._container.created.words[:1]
+        name = self._launcher.name if self._launcher else self._facts.unit.runtime.unit
+        return f"{', '.join(dict.fromkeys(programs))} ({name})" if programs else name
+
+    def _ask(self, *calls: str) -> Mapping[str, str]:
+        functions = docker.ENGINE + shell_script("engine/launcher_scripts/read.sh")
+        questions = "\n".join([functions, "{", *calls, "} 2>/dev/null", "true"])
+        result = self._remote.run(filtered(config_files.command((), questions), omitted), seconds=60)
+        return parse_answer(self._facts.name, result, config_files.parse, "the scripts that start etcd").answers
+
+    @property
+    def _engine(self) -> str:
+        if self._launcher:
+            return self._launcher.engine
+        return "podman" if "podman" in self._facts.unit.exec_start else "docker"
+
+    @cached_property
+    def _answers(self) -> Mapping[str, str]:
+        launch = self._facts.conf.launch
+        calls = []
+        if launch and launch.image and launch.container and self._engine:
+            calls.append(shlex.join(["ask_container", self._engine, launch.container]))
+        elif self._launcher:
+            calls += [f"ask_parents {process.pid}" for process in self._facts.processes[:1]]
+        if self._launcher:
+            calls.append(f'answer note "$(cat {DELETION_NOTE})"')
+        return self._ask(*calls) if calls else {}
+
+    @cached_property
+    def _container(self) -> Container | None:
+        """The member's container. Bitnami's scripts are left out, because what they do is known."""
+        inspected = self._answers.get("container")
+        container = docker.parse(inspected) if inspected else None
+        return None if container and foreign.is_single_bitnami(container) else container
+
+    @property
+    def _host_layout(self) -> Layout:
+        return Layout(self._facts.conf.data_dir, self._facts.conf.wal_dir)
+
+    @property
+    def _container_layout(self) -> Layout:
+        conf = self._facts.conf
+        data_dir = conf.file_for_etcd("data-dir").rstrip("/")
+        return Layout(data_dir, conf.file_for_etcd("wal-dir").rstrip("/") or f"{data_dir}/member/wal")
+
+    def _read_on_host(self, path: str) -> str:
+        """A definition that Requorum edits has been read already, with its scripts."""
+        if path not in self._host_texts and self._launcher:
+            self._host_texts[path] = self._ask(shlex.join(["ask_file", path])).get("text", "")
+        return self._host_texts.get(path, "")
+
+    def _read_in_container(self, path: str) -> str:
+        if path not in self._container_texts and self._container:
+            call = shlex.join(["ask_container_file", self._engine, self._container.id, path])
+            self._container_texts[path] = self._ask(call).get("text", "")
+        return self._container_texts.get(path, "")
+
+    def _follow_host(self, files: Mapping[FileTest, bool]) -> Effects:
+        conf = self._facts.conf
+        definitions = {
+            path: self._read_on_host(path) for path in (self._launcher.files if self._launcher else conf.texts)
+        }
+        variables = {"ETCD_DATA_DIR": conf.data_dir, **conf.environment}
+        for line in _ENVIRONMENT.findall("\n".join(definitions.values())):
+            variables |= dict(re.findall(r"""(\w+)=["']?([^\s,"']*)""", line))
+        variables |= dict(re.findall("(\\w+)=([^\1]*)", self._answers.get("environment", "")))
+        shell = Shell(conf.data_dir, self._read_on_host, files, variables, conf.working_directory or "/")
+        if self._launcher:
+            shell.run_text(self._launcher.start)
+            shell.run_text(self._launcher.stop)
+        for text in definitions.values():
+            for command in [] if text.startswith("#!") else _COMMAND.findall(text):
+                shell.run_text(command.replace("$$", "$").replace("%%", "%"))
+        self._follow_parents(shell)
+        for path, text in definitions.items():
+            if text.startswith("#!") and path not in shell.effects.scripts:
+                shell.run_script(path, [UNKNOWN])
+        return shell.effects
+
+    def _follow_parents(self, shell: Shell) -> None:
+        """Follow the scripts above a running etcd, which a start command such as `sv up etcd` does not name."""
+        for topic, answer in self._answers.items():
+            directory, *words = answer.removesuffix("\1").split("\1")
+            if not topic.startswith("parent ") or not words:
+                continue
+            shell.directory = directory
+            program = words[0].rpartition("/")[2]
+            if program in SHELLS:
+                shell.run_program(words)
+            elif program in _SERVICE_SUPERVISORS:
+                shell.run_text("./run; ./finish $(status)")
+
+    def _follow_container(self, files: Mapping[FileTest, bool]) -> Effects:
+        created = self._container.created if self._container else None
+        if created is None or not created.words:
+            return Effects()
+        data_dir = self._container_layout.data_dir
+        shell = Shell(data_dir, self._read_in_container, files, dict(created.environment), created.directory or "/")
+        shell.run_program(created.words)
+        if not (shell.effects.scripts or shell.effects.runs_etcd):  # It may be a script that is found through PATH.
+            shell.run_script(created.words[0], created.words[1:])
+        return shell.effects
+
+    def _test_on_host(self, tests: Collection[FileTest]) -> dict[FileTest, bool]:
+        return self._test({test: test[1] for test in tests})
+
+    def _test_in_container(self, tests: Collection[FileTest]) -> dict[FileTest, bool]:
+        """A file outside the volumes is known only if it has content."""
+        mounts = self._container.created.mounts if self._container else ()
+        paths = {test: host_path(test[1], mounts) for test in tests}
+        results = self._test({test: path for test, path in paths.items() if path})
+        for test, path in paths.items():
+            if not path and test[0] != "-d" and self._read_in_container(test[1]):
+                results[test] = True
+        return results
+
+    def _test(self, paths: Mapping[FileTest, str]) -> dict[FileTest, bool]:
+        calls = []
+        for number, (test, path) in enumerate(paths.items()):
+            calls.append(f"! test {test[0]} {shlex.quote(path)} || answer {number} yes")
+        answers = self._ask(*calls) if calls else {}
+        return {test: str(number) in answers for number, test in enumerate(paths)}

@@ -1,0 +1,34 @@
+"""Try the fence under a launcher that runs a script. Step 12 has read that script, but only a run shows all that it does."""
+
+from __future__ import annotations
+
+from requorum.api import ACTS, Cluster, Host, Role, Roles, action, precondition, role, step, try_fence
+
+
+@role
+def fenced_without_data(roles: Roles) -> set[str]:
+    """Select the hosts whose fence is a file in the data directory, and on which a failed trial costs nothing.
+
+    A host that lists only itself is left out, because it would bootstrap a cluster if it lost its fence.
+    """
+    hosts = set()
+    for name in roles.hosts(Role.OTHERS):
+        facts = roles.reached[name]
+        is_empty = not (facts.has_data or facts.db_only_revision or facts.machine.nearby_data or facts.moved_aside)
+        has_peers = len(dict(facts.conf.initial_cluster)) > 1
+        is_approved = not roles.approved_steps or f"test_try_fence[{name}]" in roles.approved_steps
+        if facts.unit.runtime.data_fence and is_empty and has_peers and is_approved:
+            hosts.add(name)
+    return hosts
+
+
+@step(30.1, "Try the fence under the launcher", on=fenced_without_data, when=ACTS, stage="3 remove members")
+def test_try_fence(host: Host, cluster: Cluster) -> None:
+    """Hosts go one at a time, so that two of them cannot bootstrap a cluster if the launcher removes their fences."""
+    with precondition("the host is fenced", after=30):
+        assert host.etcd.is_fenced()
+    with action(
+        "start the launcher while the host is fenced, watch the data directory, and stop the launcher again",
+        otherwise="No member's data has been replaced. Correct the launcher as described above, or abort the recovery.",
+    ) as executor:
+        executor.apply(try_fence(cluster, host.facts))
