@@ -65,6 +65,8 @@ def _describe_values(conf: EtcdConfig, edit: Edit) -> str:
             phrases.append(f"remove `{name}`")
         elif conf.launch and conf.launch.config_file:
             phrases.append(f"set `{setting}: {value}`")
+        elif name == setting:  # Its spelling was not observed.
+            phrases.append(f"set `{setting}` to `{value}` (as a flag or a variable, but never both)")
         else:
             phrases.append(f"set `{name}={quote(value)}`")
     return " and ".join(phrases)

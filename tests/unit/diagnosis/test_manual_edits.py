@@ -40,7 +40,7 @@ UNFORCE = {"force-new-cluster": None}
 def observed(facts: HostFacts, launcher: Launcher = DOCKER, **more: str) -> HostFacts:
     values = {setting: facts.conf.get(setting) for setting in facts.conf.settings}
     values |= {setting.replace("_", "-"): value for setting, value in more.items()}
-    settings = {setting: Setting(value, "the log", 0) for setting, value in values.items()}
+    settings = {setting: Setting(value, "the log", 0, f"--{setting}") for setting, value in values.items()}
     source = ObservedSource(launcher, Launch("/usr/bin/etcd", container="etcd" if launcher.engine else ""), settings)
     return replace(facts, conf=source.parse({}), unit=replace(facts.unit, advisor=DataOnlyProgram()))
 
@@ -80,7 +80,7 @@ def test_a_quota_needs_an_edit_only_if_compaction_is_not_enough(examine: Examine
     assert examine(*hosts).acts
     for asked in (0, 4 * GIB):
         problem = examine(*hosts, live=2 * GIB, quota=asked).current_diagnosis.problems[0]
-        assert f"set `--quota-backend-bytes={4 * GIB}`" in problem.remedy
+        assert f"set `quota-backend-bytes` to `{4 * GIB}`" in problem.remedy
         assert not problem.decisions
         edited = [replace(observed(one, quota_backend_bytes=str(4 * GIB)), processes=(process(),)) for one in hosts]
         assert examine(*edited, live=2 * GIB, quota=asked).acts
@@ -119,6 +119,27 @@ def test_nobody_is_told_to_edit_the_log_or_the_record(setting: str) -> None:
     place = observed(healthy(0)).conf.locate(setting)
     assert DOCKER.name in place
     assert RECORD not in place
+
+
+@pytest.mark.parametrize(
+    ("spelling", "advice"),
+    [
+        ("ETCD_INITIAL_CLUSTER_STATE", "`ETCD_INITIAL_CLUSTER_STATE=existing`"),
+        ("", "`initial-cluster-state` to `existing`"),
+        (None, "`initial-cluster-state` to `existing`"),
+    ],
+    ids=["variable", "spelling unknown", "not observed"],
+)
+def test_no_flag_is_advised_where_the_launcher_may_set_the_variable(spelling: str | None, advice: str) -> None:
+    """etcd exits if it gets both."""
+    facts = observed(healthy(0))
+    settings = {key: value for key, value in facts.conf.settings.items() if key != "initial-cluster-state"}
+    if spelling is not None:
+        settings["initial-cluster-state"] = Setting("new", "the log", 0, spelling)
+    facts = replace(facts, conf=replace(facts.conf.source, settings=settings).parse({}))
+    [task] = unchanged_settings_tasks([facts], is_complete=False)
+    assert advice in task
+    assert "--initial" not in task
 
 
 def test_unsafe_settings_are_left_to_do() -> None:
