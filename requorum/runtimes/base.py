@@ -18,6 +18,7 @@ from requorum.facts.machine.advisor import ManualStep, ProgramAdvice, RuntimeAdv
 from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.problems import Problem
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.runtimes.volumes import check_data_on_host
 
 START_BY_RECOVERY = "If this host should be a member, `requorum recover` starts it or lets it rejoin."
 
@@ -85,6 +86,9 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
     def save_log(self, facts: HostFacts, directory: str) -> list[Change]:
         """Save the service log in a new directory, if a restart of etcd would delete it."""
         return []
+
+    def volume_problems(self, facts: HostFacts) -> list[Problem]:
+        return check_data_on_host(facts)
 
     def apply_command(self, facts: HostFacts) -> str:
         return f"systemctl daemon-reload && systemctl restart --no-block {facts.unit.runtime.short}"

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 
 from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.container_data import check_data_on_host
 from requorum.diagnosis.hazards.other_process import member_processes
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
@@ -101,7 +100,7 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
 def check_data_directory(facts: HostFacts) -> list[Problem]:
     """Check that a member's data is on its host and, if it is healthy, that it still has its data directory."""
     consequence = "The member works now, but loses its data at its next restart."
-    return check_data_on_host(facts) or (_deleted([facts], consequence) if facts.api.is_healthy else [])
+    return facts.advisor.volume_problems(facts) or (_deleted([facts], consequence) if facts.api.is_healthy else [])
 
 
 def problems_before_join(anchor: HostFacts, leader: HostFacts) -> list[Problem]:

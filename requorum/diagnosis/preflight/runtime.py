@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.diagnosis.hazards.container_data import check_data_on_host
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
@@ -20,7 +19,7 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
             if facts.has_data and not facts.processes:
                 problems += facts.advisor.obstacles(facts)
             continue
-        problems += check_data_on_host(facts)
+        problems += facts.advisor.volume_problems(facts)
         if declared not in ("auto", name):
             problems.append(
                 Problem(

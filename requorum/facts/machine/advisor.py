@@ -108,6 +108,9 @@ class RuntimeAdvisor(Protocol[Facts]):
         """Return why the next start may run another image. They are among the `restart_obstacles`."""
         return []
 
+    def volume_problems(self, facts: Facts) -> list[Problem]:
+        """Return a problem if etcd's data is only in its container. The rule is the same for every runtime."""
+
     def restart_obstacles(self, facts: Facts) -> list[Problem]:
         """Return what a restart would change without the operator's consent. They are among the `obstacles`."""
         return self.image_problems(facts)
