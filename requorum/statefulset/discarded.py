@@ -38,6 +38,11 @@ class PodData:
 
     def copies(self, member: str) -> list[Path]:
         run = self._run
+        labels = [data.label for name, data in run.work.misplaced if name == member]
+        if member in run.work.abandoned:
+            labels.append(member)
+        if labels:
+            return list(map(self._keep_inspected, labels))
         copy = run.backup_folder / member
         if not copy.exists():
             try:
@@ -47,6 +52,17 @@ class PodData:
                 shutil.rmtree(copy, ignore_errors=True)
                 raise
         return [copy]
+
+    def _keep_inspected(self, label: str) -> Path:
+        """Save the copy that the diagnosis has made of data which this run leaves where it is."""
+        run = self._run
+        inspected = run.scratch / label
+        copy = run.backup_folder / inspected.name
+        if not copy.exists():
+            require_room(run.folder, sum(path.stat().st_size for path in inspected.glob("member/*/*")))
+            run.backup_folder.mkdir(mode=0o700, exist_ok=True)
+            shutil.move(inspected, copy)
+        return copy
 
     def _fetch_moved_aside(self, member: str, copy: Path) -> None:
         run = self._run

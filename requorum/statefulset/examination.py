@@ -12,7 +12,6 @@ from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.wording import lines
 from requorum.engine.local_disk import measure_locally
 from requorum.etcd.bump import Bump
@@ -29,11 +28,10 @@ from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
 from requorum.statefulset.rules.causes import find_pod_cause
 from requorum.statefulset.rules.clocks import check_clocks
 from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
-from requorum.statefulset.rules.misplaced import describe_misplaced_data
 from requorum.statefulset.rules.traps import find_unknown_settings
 from requorum.statefulset.rules.work import RefusalError, Work
 from requorum.statefulset.run import StatefulSetRun
-from requorum.statefulset.trial import check_admission
+from requorum.statefulset.trial import check_admission, check_programs, check_scheduling
 from requorum.statefulset.undelete.procedure import Undelete
 
 SETTLE_SECONDS = 40
@@ -63,7 +61,8 @@ def examine_statefulset(run: StatefulSetRun) -> None:
     if not diagnosis.problems:
         run.prepare_session()
         source = diagnosis.survivor if run.request.undelete and diagnosis.acts else ""
-        run.diagnosis = diagnosis.refused(check_admission(run.session, run.survey, run.work, run.database_size, source))
+        problems = check_admission(run.session, run.survey, run.work, run.database_size, source)
+        run.diagnosis = diagnosis.refused(problems or check_scheduling(run.session, run.survey, run.work.restarted))
     run.surveyed_at = time.monotonic()
 
 
@@ -117,10 +116,10 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
         diagnosis = diagnosis.with_plan(BumpPlan(bump)).refused(bump.problems)
     elif work.rebuild and work.rebuild.restored and work.rebuild.restored.bump:
         diagnosis = diagnosis.with_plan(BumpPlan(Bump(work.rebuild.restored.bump)))
-    if work.forecast or work.replacements:
-        diagnosis = _add_misplaced_loss(diagnosis, describe_misplaced_data(survey, run.volumes, inspector))
-        if not survey.marker:
-            diagnosis = diagnosis.refused(check_clocks(inspector.clocks(work.final_members)))
+    if (work.forecast or work.replacements) and not survey.marker:
+        diagnosis = diagnosis.refused(check_clocks(inspector.clocks(work.final_members)))
+    if work.repairs:  # No reader has run if the pods that are replaced have no volume.
+        diagnosis = diagnosis.refused(check_programs(run.session, survey))
     return diagnosis.refused(_check_local_room(run, work))
 
 
@@ -131,13 +130,6 @@ def _diagnose_undelete(run: StatefulSetRun) -> Diagnosis:
     )
     diagnosis = undelete.diagnose(run.diagnosis)
     return diagnosis.refused(_check_local_room(run, Work())) if diagnosis.acts else diagnosis
-
-
-def _add_misplaced_loss(diagnosis: Diagnosis, misplaced: dict[str, str]) -> Diagnosis:
-    if not misplaced:
-        return diagnosis
-    losses = [f"{name}: Writes that are only in {places} are lost." for name, places in misplaced.items()]
-    return replace(diagnosis, possible_loss=Loss(lines(*losses, f"Apart from those: {diagnosis.loss}")))
 
 
 def _check_local_room(run: StatefulSetRun, work: Work) -> list[Problem]:

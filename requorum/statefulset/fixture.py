@@ -17,7 +17,8 @@ from requorum.salvage.inspection.space import advise_on_writers
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.permissions import check_permissions
 from requorum.statefulset.access.pod_files import has_deleted_database
-from requorum.statefulset.access.pods import START_SECONDS, TOOLS_ADVICE
+from requorum.statefulset.access.pods import START_SECONDS
+from requorum.statefulset.access.programs import TOOLS_ADVICE, describe_missing
 from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.data.patroni import ask_from
 from requorum.statefulset.facts.marker import Marker, parse_marker
@@ -30,6 +31,7 @@ from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.fence import advise_on_fence
 from requorum.statefulset.rules.login import explain_obstacle
 from requorum.statefulset.rules.members import check_served_data
+from requorum.statefulset.rules.names import check_names_at_start
 from requorum.statefulset.rules.pod_files import explain_deleted_database
 from requorum.statefulset.rules.probes import advise_on_probe
 from requorum.statefulset.rules.quota import find_quota
@@ -43,7 +45,9 @@ from requorum.statefulset.rules.traps import (
     check_version,
     describe_removal_hook,
 )
+from requorum.statefulset.rules.work import RefusalError
 from requorum.statefulset.run import StatefulSetRun
+from requorum.statefulset.trial import check_programs, check_scheduling
 from requorum.threads import map_concurrently
 
 _REFUSAL_SECONDS = 30
@@ -87,7 +91,7 @@ class StatefulSet:
         return [problem for problem in find_faults(self.survey) if problem.host == member]
 
     def check_recoverable(self) -> list[Problem]:
-        """Return what would refuse a rebuild, as far as that shows without creating a pod."""
+        """Return what would refuse a rebuild. A check creates no pod, so it cannot try everything."""
         survey = self.survey
         problems = check_permissions(survey.target, self.run.missing_permissions)
         problems += list(check_settings(survey)) or check_storage(survey, survey.replicas.values())
@@ -100,9 +104,19 @@ class StatefulSet:
                 problems.append(explain_deleted_database(pod.name))
         for replica in survey.serving[:1]:
             problems += check_version(replica.name, replica.status.version if replica.status else "")
-            if replica.pod and not survey.target.tools_image and not self._session.surveyor.has_shell(replica.pod):
-                problems.append(Problem("programs-missing", "", "etcd's image has no shell.", TOOLS_ADVICE))
-        return problems
+        if missing := self._session.surveyor.find_missing_programs(survey):
+            problems.append(Problem("programs-missing", "", describe_missing(missing), TOOLS_ADVICE))
+        if problems or self.run.mode == "checks":
+            return problems
+        self.run.inspector.use(survey)
+        try:
+            problems = check_programs(self._session, survey) or check_names_at_start(survey, self.run.inspector)
+            self._session.temporary.dismiss()
+            return problems or check_scheduling(self._session, survey, survey.replicas)
+        except RefusalError as refusal:
+            return list(refusal.problems)
+        finally:
+            self._session.temporary.close()
 
     def advice(self) -> list[str]:
         """Return what the operator should do once the cluster is recovered."""

@@ -25,6 +25,7 @@ from requorum.statefulset.access.permissions import (
     require_access,
 )
 from requorum.statefulset.access.pods import TemporaryPods
+from requorum.statefulset.access.programs import describe_missing
 from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.observations import Observation, generalize
@@ -69,13 +70,11 @@ def _locate(target: Target) -> Target:
 
 
 def _survey(kubectl: Kubectl, *, may_create_pods: bool) -> Survey:
-    target = kubectl.target
     surveyor = Surveyor(kubectl, None)
     survey = surveyor.survey()
-    running = [replica.pod for replica in survey.replicas.values() if replica.pod and replica.is_running]
-    if running and not target.tools_image and not surveyor.has_shell(running[0]):
+    if missing := surveyor.find_missing_programs(survey):
         raise InitError(
-            "etcd's image has no shell, so Requorum needs a static BusyBox to work on the volumes.",
+            f"{describe_missing(missing)} Requorum therefore needs a static BusyBox to work on the volumes.",
             "Name an image that the nodes can pull, such as `--tools-image busybox:musl`.",
         )
     if may_create_pods and not _is_enough_for_checks(survey):

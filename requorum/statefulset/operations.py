@@ -164,7 +164,7 @@ class Operations:
         changes: list[Change] = [
             MountVolume(member, workload),
             AddLearner(member, workload, voters),
-            WriteFirstWal(member, workload, voters, directories),
+            WriteFirstWal(member, workload, voters, directories, work.joins_without_name),
             MoveFiles(member, workload, "move-aside", directories),
             MoveFiles(member, workload, "install", directories),
             StartMember(member, workload),

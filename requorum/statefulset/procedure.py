@@ -97,8 +97,10 @@ class Recovery(Description[StatefulSetRun]):
         survey = self.run.survey
         if work.lost:
             left_out = f"{', '.join(work.lost)}."
-            volumes = self.run.volumes
-            if waiting := [name for name in work.lost if name in volumes and not volumes[name].obstacle]:
+            readable = [name for name, volume in self.run.volumes.items() if not volume.obstacle]
+            if waiting := [
+                name for name in work.lost if name in readable and name not in self.run.inventory.decisions.lost
+            ]:
                 left_out += f" The StatefulSet could run {', '.join(waiting)} only together with a lost pod."
             yield "Left out", left_out
         if fence := describe_fence(survey, work):

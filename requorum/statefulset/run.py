@@ -159,6 +159,7 @@ class StatefulSetRun(BaseRun):
         """The pods whose old data may have keys that the cluster lacks, also if an earlier run has moved it aside."""
         replacements = (*self.survey.replacements, *self.work.replacements)
         pods = {replacement.pod for replacement in replacements if replacement.discards_writes}
+        pods.update(self.work.abandoned, (name for name, _ in self.work.misplaced))
         if rebuild := self.work.rebuild:
             pods.update(rebuild.discarded)
             if rebuild.request and self.inventory.decisions.accept_loss:

@@ -1,19 +1,61 @@
-"""Try each pod that a run will create or patch with `dryRun=All`, before the first change."""
+"""Try the pods that a run will create or patch, before the first change."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Iterable
 from functools import partial
 
-from requorum.diagnosis.wording import lines
+from requorum.diagnosis.wording import command, lines
 from requorum.problems import Problem
+from requorum.remote import RemoteError
 from requorum.statefulset.access import admission
 from requorum.statefulset.access.kubectl import PodRefusedError
 from requorum.statefulset.access.manifests import member_pod, own_pod, parked_pod, parking_patch
+from requorum.statefulset.access.pods import require_programs
+from requorum.statefulset.access.programs import TO_WORK_ON_VOLUMES, ProgramsMissingError
 from requorum.statefulset.access.session import Session, maintenance_name
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.rules.work import Work
 from requorum.threads import read_each
+
+_LACKS_ROOM = re.compile("Insufficient |Too many pods|max volume count")
+"""The scheduler's words for what the member's present pod will free."""
+
+
+def check_programs(session: Session, survey: Survey) -> list[Problem]:
+    """Return why a maintenance pod could not run its scripts. Any temporary pod has the same images."""
+    beside = survey.serving[0].pod if survey.serving else None
+    try:
+        require_programs(session.temporary.client(survey.workload, beside), TO_WORK_ON_VOLUMES)
+    except ProgramsMissingError as error:
+        return [error.problem]
+    except RemoteError as error:
+        summary = lines("A pod that a recovery needs does not start.", error.found)
+        return [Problem("pod-refused", "", summary, error.advice)]
+    return []
+
+
+def check_scheduling(session: Session, survey: Survey, restarted: Iterable[str]) -> list[Problem]:
+    """Return the members whose pods have a node now, but would get none again, as on a cordoned node. Raises RemoteError."""
+
+    def check(name: str) -> Problem | None:
+        replica = survey.replicas[name]
+        if replica.pod is None or not replica.pod.node or not replica.has_volume:
+            return None
+        try:
+            message = session.temporary.try_scheduling(survey.workload, replica.pod)
+        except (
+            PodRefusedError
+        ):  # The recovery does not need this pod, and `check_admission` has tried those that it does.
+            return None
+        if not message or _LACKS_ROOM.search(message):
+            return None
+        summary = lines("A recovery replaces its pod, and no node would take the new one.", command(message))
+        remedy = f"If the node {replica.pod.node} is cordoned or tainted, have an administrator undo that. Then rerun."
+        return Problem("pod-unschedulable", name, summary, remedy)
+
+    return list(filter(None, read_each(sorted(restarted), check).values()))
 
 
 def check_admission(

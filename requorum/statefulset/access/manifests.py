@@ -30,6 +30,7 @@ Purpose = Literal["client", "reader", "maintenance"]
 
 TEMPORARY_SECONDS = 6 * 3600
 """How long a client or a reader may run. It then ends by itself, even if its run was killed."""
+_TRIAL_SECONDS = 300
 _KEPT_OF_POD = (
     "securityContext",
     "serviceAccountName",
@@ -125,6 +126,34 @@ def placeholder_pod(workload: Workload, member: str, model: Pod | None = None) -
     return pod
 
 
+def stand_in_pod(workload: Workload, member: str, name: str, node: str, *, is_ready: bool) -> Json:
+    """Return a client that the StatefulSet's Service selects, to test whether DNS gives such a pod a name.
+
+    The StatefulSet does not adopt it, because it does not have a member's name.
+    """
+    pod = own_pod(workload, member, name, "client", node)
+    pod["metadata"]["labels"] |= workload.spec["template"]["metadata"]["labels"]
+    pod["spec"] |= {
+        "hostname": name.rpartition("-")[2],
+        "subdomain": workload.service,
+        "activeDeadlineSeconds": _TRIAL_SECONDS,
+    }
+    if not is_ready:
+        pod["spec"]["readinessGates"] = [{"conditionType": "requorum/never"}]
+    return pod
+
+
+def scheduled_reader(workload: Workload, member: Pod, name: str) -> Json:
+    """Return a reader that the scheduler places like a new pod of the member, and beside the present one if it can."""
+    pod = own_pod(workload, member.name, name, "reader", model=member)
+    on_same_node = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [member.node]}]}
+    affinity = dict(workload.pod_spec.get("affinity", {}).get("nodeAffinity", {}))
+    affinity["preferredDuringSchedulingIgnoredDuringExecution"] = [{"weight": 100, "preference": on_same_node}]
+    pod["spec"]["affinity"] = {"nodeAffinity": affinity}
+    pod["spec"]["activeDeadlineSeconds"] = _TRIAL_SECONDS
+    return pod
+
+
 def _choose_volumes(workload: Workload, member: str, purpose: Purpose) -> dict[str, Json]:
     mounted = {mount["name"] for mount in workload.container.get("volumeMounts", ())}
     chosen = {}
@@ -178,7 +207,7 @@ def member_pod(workload: Workload, name: str, model: Pod | None = None) -> Json:
     }
     pod["spec"] |= {
         "hostname": name,
-        "subdomain": workload.spec.get("serviceName", ""),
+        "subdomain": workload.service,
         "volumes": list(workload.volumes(name).values()),
     }
     return with_identity_of(model, workload, {"apiVersion": "v1", "kind": "Pod", **pod})

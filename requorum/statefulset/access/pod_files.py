@@ -16,6 +16,8 @@ from requorum.statefulset.facts.obstacles import is_shell_missing
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.threads import read_each
 
+_NOT_FOUND = 127
+"""A shell's exit code for a missing program."""
 _NEEDS_POD = (
     "etcd's image has no shell to read the certificates with; "
     "`requorum recover --preconditions` reads them through temporary pods"
@@ -64,7 +66,7 @@ def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths:
     result = _run_in_member(surveyor.kubectl, replica.pod, "read the certificates", script, *paths.values())
     if result.exit == 0:
         return parse_certificates(result.stdout.splitlines(), paths)
-    if not is_shell_missing(result.stderr):
+    if result.exit != _NOT_FOUND and not is_shell_missing(result.stderr):
         return PodCertificates(unread=f"the certificates could not be read: {last_error(result.stderr)}")
     if surveyor.temporary is None:
         return PodCertificates(unread=_NEEDS_POD)

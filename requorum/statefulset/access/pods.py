@@ -6,17 +6,18 @@ import re
 import secrets
 import threading
 from collections import Counter
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from requorum.diagnosis.wording import lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
+from requorum.statefulset.access import programs
 from requorum.statefulset.access.admission import create_admitted
 from requorum.statefulset.access.identity import with_level
-from requorum.statefulset.access.kubectl import Kubectl, wait_out
-from requorum.statefulset.access.manifests import Purpose, own_pod, shell_program
+from requorum.statefulset.access.kubectl import Kubectl, PodRefusedError, wait_out
+from requorum.statefulset.access.manifests import Purpose, own_pod, scheduled_reader, shell_program, stand_in_pod
 from requorum.statefulset.access.resources import storage_limit
 from requorum.statefulset.access.selinux import examine_denial
 from requorum.statefulset.access.shell import PodShell
@@ -28,14 +29,12 @@ from requorum.threads import map_concurrently
 
 START_SECONDS = 180
 """Enough to attach a volume to another node and to pull an image."""
+BRIEF_SECONDS = 20
+"""How long a pod may take if it is optional, or if the member's own pod is stuck on the same node."""
 _RUNTIME_FAILURES = ("CreateContainerError", "RunContainerError", "StartError")
 _HOPELESS = ("CreateContainerConfigError", *_RUNTIME_FAILURES)
 _MISSING_PROGRAM = re.compile(r"executable file .*not found|exec: .*no such file")
 _Read = TypeVar("_Read")
-TOOLS_ADVICE = (
-    "If etcd's image has no shell, set `statefulset.tools_image` in the inventory to an image with a static BusyBox, "
-    "such as busybox:musl. The nodes must be able to pull it."
-)
 
 
 class NotMountedError(RemoteError):
@@ -46,9 +45,10 @@ class _NotStartedError(RemoteError):
     """A node has not started a pod, which alone does not show that the volume is out of reach."""
 
 
-def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) -> PodShell:
+def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str, seconds: int | None = None) -> PodShell:
     """Wait until one of Requorum's pods runs. Raises RemoteError."""
     expected = f"Requorum's pod {name} starts"
+    seconds = START_SECONDS if seconds is None else min(seconds, START_SECONDS)
 
     def find_obstacle() -> str:
         pod = kubectl.unrecorded.pod(name)
@@ -62,8 +62,8 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) ->
             raise failure(member, expected=expected, found=f"{pod.holdup}.", advice=_advise(kubectl.target, pod))
         return "" if pod.is_running else str(pod.holdup) or "Pending"
 
-    if obstacle := wait_out(find_obstacle, START_SECONDS):
-        found = f"It has not started within {START_SECONDS} s: {obstacle}."
+    if obstacle := wait_out(find_obstacle, seconds):
+        found = f"It has not started within {seconds} s: {obstacle}."
         if pod := kubectl.pod(name):
             found = lines(found, kubectl.read_warning(pod))
         advice = _advise_events(kubectl.target, name)
@@ -82,7 +82,7 @@ def _has_runtime_failed(pod: Pod) -> bool:
 
 def _advise(target: Target, pod: Pod) -> str:
     if _MISSING_PROGRAM.search(pod.holdup.message):
-        return TOOLS_ADVICE
+        return f"etcd's image may have no shell. {programs.TOOLS_ADVICE}"
     if pod.holdup.reason.startswith("OutOf"):
         return f"Make room for one more pod on the node {pod.node}, and rerun."
     return _advise_events(target, pod.name)
@@ -95,6 +95,19 @@ def _advise_events(target: Target, name: str) -> str:
 
 def open_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) -> PodShell:
     return PodShell(kubectl, member, name, shell_program(workload.target), workload.settings(member).bin_dir)
+
+
+def require_programs(shell: PodShell, needed: Sequence[str]) -> None:
+    """Raise ProgramsMissingError unless a pod has these programs."""
+    output = shell.run(programs.LIST_MISSING, *needed)
+    if missing := [program for program in needed if program in output]:
+        found = programs.describe_missing(missing)
+        advice = programs.TOOLS_ADVICE
+        if tools_image := shell.kubectl.target.tools_image:
+            found += f" The BusyBox in {tools_image} does not have them either."
+        raise programs.ProgramsMissingError(
+            shell.member, expected="a shell's usual programs", found=found, advice=advice
+        )
 
 
 def remove_own_pods(kubectl: Kubectl, is_chosen: Callable[[Pod], bool], seconds: float = 60) -> str:
@@ -121,13 +134,15 @@ class TemporaryPods:
         self._levels: dict[str, str] = {}
         self._used_space: Counter[str] = Counter()
 
-    def reader(self, workload: Workload, replica: Replica) -> PodShell:
-        """Return a pod that has a member's claims. Raises RemoteError."""
+    def reader(self, workload: Workload, replica: Replica, seconds: int | None = None) -> PodShell:
+        """Return a pod that has a member's claims, and that may take `seconds` to start. Raises RemoteError."""
         if replica.name not in self._shells:
             self._announce("Temporary pods mount claims read-only, to inspect them. They are removed afterwards.")
             beside = replica.pod or replica.holder
+            if replica.pod and replica.pod.is_stuck:  # Kubernetes has been trying the same volume for that pod.
+                seconds = BRIEF_SECONDS if replica.pod.node else 3 * BRIEF_SECONDS
             try:
-                self._shells[replica.name] = self._start(workload, replica.name, "reader", beside)
+                self._shells[replica.name] = self._start(workload, replica.name, "reader", beside, seconds=seconds)
             except _NotStartedError as error:
                 if replica.obstacle is not Obstacle.EXEC:
                     raise
@@ -164,6 +179,43 @@ class TemporaryPods:
             self._used_space[shell.pod] += space
             return shell
 
+    @contextmanager
+    def stand_in(self, workload: Workload, member: str, *, is_ready: bool) -> Iterator[str]:
+        """Run a `stand_in_pod` during the block, and yield its host name. Raises RemoteError."""
+        self._announce("A temporary pod with the template's labels tests DNS. It is removed afterwards.")
+        name = f"{member}-dns-requorum{secrets.token_hex(3)}"
+        try:
+            self._kubectl.unrecorded.try_pod(stand_in_pod(workload, member, name, "", is_ready=is_ready))
+        except PodRefusedError as error:
+            if error.is_over_quota:  # The readers have used it up.
+                self.close()
+        client = self._kubectl.unrecorded.pod(self.client(workload, None).pod)
+        pod = stand_in_pod(workload, member, name, client.node if client else "", is_ready=is_ready)
+        self._names.add(name)
+        try:
+            create_admitted(self._kubectl, workload, pod)
+            await_shell(self._kubectl, workload, member, name)
+            yield pod["spec"]["hostname"]
+        finally:
+            remove_own_pods(self._kubectl, lambda own: own.name == name, seconds=0)
+
+    def try_scheduling(self, workload: Workload, member: Pod) -> str:
+        """Return why the scheduler finds no node for a pod with a member's claims, if it says so. Raises RemoteError."""
+        name = f"{member.name}-reader-{secrets.token_hex(3)}"
+        self._names.add(name)
+        create_admitted(self._kubectl, workload, scheduled_reader(workload, member, name))
+
+        def find_undecided() -> str:
+            pod = self._kubectl.unrecorded.pod(name)
+            return "Pending" if pod and not pod.node and not pod.is_stuck else ""
+
+        wait_out(find_undecided, BRIEF_SECONDS)
+        pod = self._kubectl.pod(name)
+        if pod is None:
+            return ""
+        self._kubectl.delete_pod(pod)
+        return pod.holdup.message if pod.holdup.reason == "Unschedulable" else ""
+
     def _has_space(self, shell: PodShell, space: int) -> bool:
         if not space:
             return True
@@ -184,14 +236,24 @@ class TemporaryPods:
             self._announced.add(text)
             self.announce(text)
 
-    def _start(self, workload: Workload, member: str, purpose: Purpose, beside: Pod | None, space: int = 0) -> PodShell:
+    def _start(
+        self,
+        workload: Workload,
+        member: str,
+        purpose: Purpose,
+        beside: Pod | None,
+        space: int = 0,
+        seconds: int | None = None,
+    ) -> PodShell:
         name = f"{member}-{purpose}-{secrets.token_hex(3)}"
         self._names.add(name)
         pod = own_pod(workload, member, name, purpose, beside.node if beside else "", beside)
         if member in self._levels:
             pod = with_level(self._levels[member], pod)
         create_admitted(self._kubectl, workload, mount_whole_claims(pod), space)
-        return await_shell(self._kubectl, workload, member, name)
+        shell = await_shell(self._kubectl, workload, member, name, seconds)
+        require_programs(shell, programs.TO_SAVE_SNAPSHOT if purpose == "client" else programs.TO_WORK_ON_VOLUMES)
+        return shell
 
     def _remove(self, kubectl: Kubectl, seconds: float) -> None:
         def is_unneeded(pod: Pod) -> bool:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError
+from requorum.statefulset.access import programs
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.names import LOOKUP_FAILURE
 from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.retries import is_node_failure
@@ -24,7 +25,6 @@ from requorum.threads import map_concurrently, read_each
 MAX_MEMBERS = 15
 _COMPARISONS = 3
 """A compaction or a write can make equal members differ for a moment."""
-_LOOKUP_FAILURE = re.compile(r"lookup [\w.-]+[^\"\\]*")
 
 
 @dataclass(frozen=True)
@@ -90,10 +90,18 @@ class Surveyor:
         relay = partial(self.temporary.client, workload, pod) if self.temporary else None
         return Etcdctl(self.kubectl, pod, workload.settings(pod.name, pod), self.auth, relay)
 
-    def has_shell(self, pod: Pod) -> bool:
-        """Return False if a running pod is known to have no shell."""
-        words = ["exec", pod.name, "-c", pod.container["name"], "--", "sh", "-c", "true"]
-        return not is_shell_missing(self.kubectl.attempt(words, host=pod.name).stderr)
+    def find_missing_programs(self, survey: Survey) -> list[str]:
+        """Return the programs that a running member is known to lack, unless a tools image supplies them."""
+        running = [replica for replica in (*survey.serving, *survey.failed) if replica.is_running]
+        pod = running[0].pod if running else None
+        if pod is None or survey.target.tools_image:
+            return []
+        script = ["sh", "-c", programs.LIST_MISSING, "requorum", *programs.TO_WORK_ON_VOLUMES]
+        words = ["exec", pod.name, "-c", pod.container["name"], "--", *script]
+        result = self.kubectl.attempt(words, host=pod.name, shown=f"kubectl exec {pod.name}: look for programs")
+        if is_shell_missing(result.stderr + result.stdout):
+            return ["sh"]
+        return result.stdout.split() if result.exit == 0 else []
 
     def _ask(self, workload: Workload, replica: Replica, pod: Pod) -> Replica:
         if pod.is_running and not pod.is_parked and not pod.is_terminating:
@@ -101,7 +109,8 @@ class Surveyor:
         if replica.is_serving or not pod.node:
             return replica
         logs = [self.kubectl.read_log(pod)]
-        if not logs[0].is_success and is_node_failure(logs[0]):
+        has_answered = replica.status is not None or (replica.error and replica.obstacle is not Obstacle.EXEC)
+        if not logs[0].is_success and is_node_failure(logs[0]) and not has_answered:
             return replace(replica, obstacle=None, node_error=last_error(logs[0].message))
         if replica.obstacle and replica.obstacle.may_pass:
             replica = _query_member(self.etcdctl(workload, pod), replace(replica, error="", obstacle=None))
@@ -166,13 +175,16 @@ class Surveyor:
         running = [
             replica for replica in (*survey.failed, *survey.serving) if replica.is_running and not replica.node_error
         ]
-        if len(running) < 2 or running[-1].pod is None:
+        if len(running) < 2:
             return ""
+        # Whether a pod that is not Ready needs its name depends on the work. `plan_names` decides that.
+        target = next((replica for replica in running if replica.is_ready), running[0])
+        asker = [replica.pod for replica in running if replica.pod and replica is not target][-1]
         try:
-            asking = self.etcdctl(survey.workload, running[-1].pod)
-            asking.run("endpoint", "status", seconds=2, host=running[0].settings.peer_host)
+            asking = self.etcdctl(survey.workload, asker)
+            asking.run("endpoint", "status", seconds=2, host=target.settings.peer_host)
         except EtcdctlError as error:
-            if failure := _LOOKUP_FAILURE.search(error.found):
+            if failure := LOOKUP_FAILURE.search(error.found):
                 return failure[0]
         return ""
 

@@ -111,6 +111,8 @@ class WriteFirstWal(LeaderChange, Transfer):
     """
 
     directories: Directories
+    lacks_name: bool = False
+    """The leader cannot look the learner up, so the learner needs that member list to connect first."""
 
     def describe(self) -> str:
         return f"create the new member's first WAL in {self.directories.new_wal}"
@@ -122,7 +124,8 @@ class WriteFirstWal(LeaderChange, Transfer):
         directories = self.directories
         shell.run("files.sh", "clear", *directories.arguments)
         has_dns_record = shell.pod != self.host  # etcd resolves its own URL, which only a parked pod keeps in DNS.
-        needs_member_list = any(is_misadvertised(self.workload, name, cluster) for name in self.voters)
+        is_misled = any(is_misadvertised(self.workload, name, cluster) for name in self.voters)
+        needs_member_list = self.lacks_name or is_misled
         if has_dns_record and not needs_member_list:
             flags = self._flags(cluster, learner)
             if shell.run("first_wal.sh", directories.new_data, directories.new_wal, *flags):

@@ -7,11 +7,14 @@ import re
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.descent import Relation, State, relate
+from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import V2_NODE, V2_WRITE
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.comparison import share_history
@@ -102,6 +105,25 @@ class Copies:
         """Compare two inspected copies. None means that they have nothing to compare."""
         return share_history(self._inspections[label], self._inspections[other])
 
+    def shares_wal(self, label: str, other: str) -> bool | None:
+        """Compare the WALs of two inspected copies. None means that they have no committed index in common."""
+        pairs = product(self._inspections[label].stretches, self._inspections[other].stretches)
+        verdicts = {ours.agrees_with(theirs) for ours, theirs in pairs} - {None}
+        return all(verdicts) if verdicts else None
+
+    def is_ahead_of(self, label: str, other: str) -> bool:
+        """Return whether an inspected database is known to have every write of another copy, and later ones."""
+        newer = self._inspections[label]
+        older = self._inspections[other]
+        if not newer.database.image or not older.database.image or older.database.damage or older.unapplied_writes != 0:
+            return False
+        try:
+            newer_state = State.of(newer.database.image)
+            older_state = State.of(older.database.image)
+        except DataError:
+            return False
+        return newer_state.db.revision > older_state.db.revision and relate(newer_state, older_state) is Relation.SAME
+
     def list_with_v2_data(self) -> list[str]:
         """Return the pods whose copies may have v2 keys or users. As on hosts, a deleted key can still count."""
         names = []
@@ -128,6 +150,7 @@ class Copies:
             key_count=database.usage.keys if database.usage else None,
             unapplied_writes=inspection.unapplied_writes or 0,
             last=inspection.last,
+            wal_end=inspection.log.last_index if inspection.log else 0,
             members=data.members,
             is_changing_members=data.members != data.eventual_members,
             size=database.summary.size if database.summary else database.size,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
@@ -9,7 +10,7 @@ from pathlib import Path
 
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.decisions import Decisions
-from requorum.diagnosis.wording import as_sentence
+from requorum.diagnosis.wording import as_sentence, lines
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
@@ -22,10 +23,13 @@ from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.request import Request
 from requorum.salvage.inputs import Input
 from requorum.salvage.reading.sides import explain_failure, measure_loss
+from requorum.statefulset.access.names import look_up_pod
 from requorum.statefulset.access.pod_files import read_certificates, read_clock
-from requorum.statefulset.access.pods import NotMountedError
+from requorum.statefulset.access.pods import BRIEF_SECONDS, NotMountedError
+from requorum.statefulset.access.programs import ProgramsMissingError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.data.copies import Copies, Directories, fetch_volume, list_volume
 from requorum.statefulset.data.login import read_login
 from requorum.statefulset.data.nearby import read_nearby_data
@@ -36,10 +40,13 @@ from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Replica, Survey
-from requorum.statefulset.facts.volume import Listing, Volume
+from requorum.statefulset.facts.volume import Listing, NearbyData, Volume
 from requorum.statefulset.rules.causes import not_mounted
-from requorum.statefulset.rules.work import Forecast, refuse_if
+from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Forecast, RefusalError, refuse_if
 from requorum.threads import read_each
+
+_FAILED_LOOKUP_SECONDS = 10
+"""A lookup that has failed is tried again after this long, because the pod may have been new."""
 
 
 class VolumeInspector:
@@ -58,19 +65,27 @@ class VolumeInspector:
         self._losses: dict[tuple[str, str], KeyLoss] = {}
         self._forecasts: dict[object, Forecast] = {}
         self._claims: dict[str, list[str]] = {}
+        self._stuck: set[str] = set()
+        self._wals: set[str] = set()
+        self._nearby: dict[str, tuple[NearbyData, ...]] = {}
+        self._lookups: dict[bool, tuple[float, str]] = {}
         self.read: dict[str, Volume] = {}
         self.survey: Survey
 
     def use(self, survey: Survey) -> None:
         """Answer for this survey from now on. What was read of a claim that has been replaced is forgotten."""
         self.survey = survey
+        stuck = {name for name, replica in survey.replicas.items() if replica.pod and replica.pod.is_stuck}
         for name, replica in survey.replicas.items():
             claims = [f"{claim.uid} {claim.phase}" for claim in replica.claims.values() if claim]
+            if name in self.read and self.read[name].obstacle and name in self._stuck - stuck:
+                del self.read[name]  # Its pod was only slow.
             if self._claims.get(name) != claims:
                 self.read.pop(name, None)
                 self._listings.pop(name, None)
                 self._losses.clear()
             self._claims[name] = claims
+        self._stuck = stuck
 
     def close(self) -> None:
         self._copies.close()
@@ -129,6 +144,55 @@ class VolumeInspector:
         self.served(serving)
         return self._copies.shares_history(name, f"served-by-{serving.name}")
 
+    def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
+        label = f"wal-of/{serving.name}"
+        if label not in self._wals:
+            copy = self._copies.directory / label / "member"
+            try:
+                wal_dir = self._list(serving.name).wal_dir
+                fetch_directories(self._reader(serving.name), {"wal": wal_dir}, copy, "Fetch the WAL")
+            except LocalDiskFullError:
+                raise
+            except RemoteError as error:
+                raise RefusalError([_explain_unread(serving.name, error)]) from None
+            (copy / "snap").mkdir(exist_ok=True)
+            with refusing():
+                self._copies.inspect(label)
+            self._wals.add(label)
+        return self._copies.shares_wal(name, label)
+
+    def shares_wal(self, name: str, other: str) -> bool | None:
+        return self._copies.shares_wal(name, other)
+
+    def is_ahead_of(self, name: str, other: str) -> bool:
+        replica = self.survey.replicas[other]
+        if replica.is_serving:
+            self.served(replica)
+            other = f"served-by-{other}"
+        return self._copies.is_ahead_of(name, other)
+
+    def has_writes(self, name: str) -> bool:
+        return self.survey.replicas[name].is_serving or (name in self.read and self.read[name].has_writes)
+
+    def nearby(self, replicas: Sequence[Replica]) -> dict[str, tuple[NearbyData, ...]]:
+        unsearched = [replica.name for replica in replicas if replica.name not in self._nearby]
+        with refusing():
+            self._nearby |= read_each(unsearched, self._search_if_possible)
+        return {replica.name: self._nearby[replica.name] for replica in replicas}
+
+    def look_up(self, *, is_ready: bool) -> str:
+        asked_at, failure = self._lookups.get(is_ready, (None, ""))
+        if asked_at is None or (failure and time.monotonic() - asked_at > _FAILED_LOOKUP_SECONDS):
+            try:
+                failure = look_up_pod(self._session.temporary, self.survey, is_ready=is_ready)
+            except ProgramsMissingError as error:
+                raise RefusalError([error.problem]) from None
+            except RemoteError as error:
+                summary = lines("A temporary pod could not test the members' DNS names.", error.found)
+                raise RefusalError([Problem("pod-refused", "", summary, error.advice)]) from None
+            self._lookups[is_ready] = time.monotonic(), failure
+        return failure
+
     def compare_keys(self, kept: str, other: str) -> KeyLoss:
         if (kept, other) not in self._losses:
             try:
@@ -166,8 +230,10 @@ class VolumeInspector:
         return self._forecasts[key]
 
     def _copy_of(self, name: str) -> Path:
-        replica = self.survey.replicas[name]
-        if not replica.is_serving:
+        if name == GIVEN_SNAPSHOT and self.given:
+            return Path(self.given.local_path)
+        replica = self.survey.replicas.get(name)
+        if replica is None or not replica.is_serving:
             return self._copies.directory / name
         self.served(replica)
         return self._snapshots[name]
@@ -211,14 +277,28 @@ class VolumeInspector:
                 again = self._copies.inspect(name)
                 volume = replace(again, damage=()) if is_changing and again.damage != volume.damage else again
             if not volume.has_writes:
-                directories = Directories.of(self.survey.workload, name, "none")
-                nearby = read_nearby_data(self._reader(name), name, directories, listing, self._copies)
-                volume = replace(volume, nearby=nearby)
+                volume = replace(volume, nearby=self._search(name))
         except LocalDiskFullError:
             raise
         except NotMountedError as error:
             return Volume(obstacle=not_mounted(name, f"No pod can mount its volume. {error.found}", error.advice))
         except RemoteError as error:
-            summary = f"Its volume could not be read. {as_sentence(error.found)}"
-            return Volume(obstacle=Problem("data-not-read", name, summary, error.advice))
+            return Volume(obstacle=_explain_unread(name, error))
         return replace(volume, listing=listing, certificates=certificates)
+
+    def _search(self, name: str) -> tuple[NearbyData, ...]:
+        directories = Directories.of(self.survey.workload, name, "none")
+        listing = self._list(name)
+        return read_nearby_data(self._reader(name), name, directories, listing, self._copies)
+
+    def _search_if_possible(self, name: str) -> tuple[NearbyData, ...]:
+        with suppress(RemoteError):
+            self._session.temporary.reader(self.survey.workload, self.survey.replicas[name], BRIEF_SECONDS)
+            return self._search(name)
+        return ()
+
+
+def _explain_unread(name: str, error: RemoteError) -> Problem:
+    if isinstance(error, ProgramsMissingError):
+        return error.problem
+    return Problem("data-not-read", name, f"Its volume could not be read. {as_sentence(error.found)}", error.advice)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from posixpath import dirname
+from collections.abc import Sequence
+from posixpath import basename, dirname
 
 from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.access.whole_claims import WHOLE_CLAIMS, describe_path
-from requorum.statefulset.data.copies import Copies, Directories, fetch_volume
+from requorum.statefulset.data.copies import Copies, Directories
 from requorum.statefulset.facts.volume import Listing, NearbyData
 
 
@@ -15,12 +16,37 @@ def read_nearby_data(
     shell: PodShell, member: str, directories: Directories, listing: Listing, copies: Copies
 ) -> tuple[NearbyData, ...]:
     """Return the other directories that may have writes. Raises RemoteError and SnapshotError."""
-    paths = shell.run("nearby.sh", listing.member_dir, dirname(directories.own), WHOLE_CLAIMS)
+    roots = {dirname(directories.own), dirname(directories.own_wal), WHOLE_CLAIMS}
+    output = shell.run("nearby.sh", f"{listing.member_dir}/snap", listing.wal_dir, *sorted(roots))
     nearby = []
-    for number, path in enumerate(sorted(set(paths))):
-        label = f"nearby/{member}-{number}"
-        fetch_volume(shell, replace(listing, member_dir=path, wal_dir=f"{path}/wal"), copies.directory / label)
+    for number, parts in enumerate(_pair_directories(output)):
+        label = f"nearby/{member}-old-{number}"
+        copy = copies.directory / label / "member"
+        fetch_directories(shell, parts, copy, "Fetch the other directory")
+        (copy / "snap").mkdir(exist_ok=True)
         content = copies.inspect(label)
         if content.has_writes:
-            nearby.append(NearbyData(describe_path(path), label, content.highest_revision))
+            nearby.append(NearbyData(_describe_place(parts), label, content.highest_revision, content.wal_end))
     return tuple(nearby)
+
+
+def _pair_directories(output: Sequence[str]) -> list[dict[str, str]]:
+    """Group the output of `nearby.sh` into members, each with its directory `snap`, its `wal`, or both."""
+    by_parent: dict[str, dict[str, str]] = {}
+    for line in sorted(set(output)):
+        kind, _, path = line.partition(" ")
+        parent = dirname(path) if basename(path) == kind else path
+        by_parent.setdefault(parent, {})[kind] = path
+    members = list(by_parent.values())
+
+    # With `wal-dir`, the two were renamed separately.
+    halves = [parts for parts in members if len(parts) == 1]
+    if len(halves) == 2 and halves[0].keys() != halves[1].keys():
+        members.remove(halves[1])
+        halves[0].update(halves[1])
+    return members
+
+
+def _describe_place(parts: dict[str, str]) -> str:
+    places = {dirname(path) if basename(path) == kind else path for kind, path in parts.items()}
+    return " and ".join(map(describe_path, sorted(places)))

@@ -31,9 +31,8 @@ from requorum.statefulset.data.login import predict_users
 from requorum.statefulset.data.patroni import remove_stale_keys
 from requorum.statefulset.facts.marker import Rebuild, Restored
 from requorum.statefulset.facts.volume import Volume
-from requorum.statefulset.rules.work import Forecast, RefusalError
+from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Forecast, RefusalError
 
-_GIVEN = "the snapshot"
 _STILL_SERVING = "The cluster still serves. Any writes that it accepts from now on are discarded."
 
 
@@ -133,13 +132,13 @@ class Ingredients:
 
     def _forecast_restore(self, given: Snapshot) -> Forecast:
         self._require_release(given.etcd_version)
-        self.copies.inspect_snapshot(_GIVEN, given)
+        self.copies.inspect_snapshot(GIVEN_SNAPSHOT, given)
         ahead = []
         for name, volume in self.volumes.items():
             if (
                 volume.damage
                 or volume.highest_revision > given.revision
-                or not self.copies.shares_history(name, _GIVEN)
+                or not self.copies.shares_history(name, GIVEN_SNAPSHOT)
             ):
                 ahead.append(name)
         losses = [f"Every write after the snapshot's revision {given.revision} is lost."]
@@ -176,7 +175,7 @@ class Ingredients:
         needs_flags = is_damaged or chosen.rescue or self.to_revision or unrelated
         sizes = [volume.size for volume in self.volumes.values()]
         return Forecast(
-            source=f"the data of {', '.join(self.volumes)}" if self.volumes else _GIVEN,
+            source=f"the data of {', '.join(self.volumes)}" if self.volumes else GIVEN_SNAPSHOT,
             revision=chosen.revision,
             key_count=chosen.key_count,
             size=max([self.given.size if self.given else 0, *sizes]),

@@ -142,6 +142,20 @@ class Pod(KubernetesObject):
         return "running" in self._container_status.get("state", {})
 
     @property
+    def is_ready(self) -> bool:
+        """A Service publishes it. That says nothing about its data."""
+        statuses = self.status.get("containerStatuses", ())
+        conditions = [condition for condition in self.status.get("conditions", ()) if condition["type"] == "Ready"]
+        if conditions:
+            return bool(conditions[0]["status"] == "True")
+        return bool(statuses) and all(status.get("ready") for status in statuses)
+
+    @property
+    def is_stuck(self) -> bool:
+        """It waits for a node or for its mounts, which may be because of its volume."""
+        return self.holdup.reason in ("Unschedulable", "ContainerCreating")
+
+    @property
     def restarts(self) -> int:
         return int(self._container_status.get("restartCount", 0))
 
@@ -197,6 +211,11 @@ class Workload(KubernetesObject):
     @property
     def replicas(self) -> int:
         return int(self.spec.get("replicas", 1))
+
+    @property
+    def service(self) -> str:
+        """The name of the Service that gives the pods their DNS names."""
+        return str(self.spec.get("serviceName", ""))
 
     @property
     def pod_spec(self) -> Json:

@@ -109,6 +109,11 @@ class Settings:
         return not is_off(self.get(FORCE))
 
     @property
+    def verifies_peers(self) -> bool:
+        """The member demands a certificate from its peers, or may do so."""
+        return bool(self.values.get("peer-trusted-ca-file")) or self.is_on("peer-client-cert-auth")
+
+    @property
     def restores_snapshot(self) -> bool:
         """Bitnami's ETCD_DISASTER_RECOVERY is on. A start script reads it, so it has other spellings than etcd's."""
         return self.get("disaster-recovery").lower() in ("true", "yes", "1")

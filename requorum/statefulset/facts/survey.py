@@ -64,6 +64,10 @@ class Replica:
         return self.pod is not None and self.pod.is_running
 
     @property
+    def is_ready(self) -> bool:
+        return self.pod is not None and self.pod.is_ready
+
+    @property
     def has_volume(self) -> bool:
         return all(claim is not None and claim.phase == "Bound" for claim in self.claims.values())
 
@@ -83,7 +87,7 @@ class Survey:
     replicas: Mapping[str, Replica]
     marker: Marker | None = None
     dns_error: str = ""
-    """Why one running pod cannot resolve the name of another."""
+    """Why one running pod cannot resolve the name of another, which is a Ready one if there is any."""
     has_restore_list: bool = False
     """`RESTORE_LIST` exists, or could not be looked for."""
     has_ordinals: bool = True

@@ -63,6 +63,15 @@ class NearbyData:
     """The name under which the inspector compares it."""
     highest_revision: int
     """0 if it is unknown."""
+    wal_end: int = 0
+    """See `Volume.wal_end`."""
+
+    def describe(self) -> str:
+        if self.highest_revision:
+            return f"{self.place} (revision {self.highest_revision})"
+        if self.wal_end:
+            return f"{self.place} (no readable database, but a whole WAL up to entry {self.wal_end})"
+        return f"{self.place} (revision unknown)"
 
 
 @dataclass(frozen=True)
@@ -83,6 +92,8 @@ class Volume:
     unapplied_writes: int = 0
     last: tuple[int, int] = (0, 0)
     """The term and index of the newest entry."""
+    wal_end: int = 0
+    """The index of the WAL's last entry; 0 unless all of the WAL is readable."""
     members: tuple[DbMember, ...] = ()
     is_changing_members: bool = False
     """The WAL ends with a change of the member list that may not be committed."""

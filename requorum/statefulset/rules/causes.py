@@ -35,6 +35,7 @@ LASTING = (
     "node-unreachable",
     "data-not-read",
     "volume-full",
+    "programs-missing",
 )
 """The problems that a short wait does not resolve."""
 
@@ -59,7 +60,7 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
         return Problem("image-pull-failed", replica.name, summary, remedy)
     if not pod.is_running and (problem := _find_lack_of_memory(pod)):
         return problem
-    if holdup.reason in ("Unschedulable", "ContainerCreating"):
+    if pod.is_stuck:
         return not_mounted(replica.name, f"Its pod has not started. {holdup}.", lines("Its events say why:", describe))
     if not pod.is_running and (not pod.last_exit or holdup.reason.startswith("CreateContainer")):
         summary = f"The container of etcd has not started. {str(holdup) or pod.phase}."
@@ -122,17 +123,6 @@ def find_full_volume(replica: Replica, room: Room | None) -> Problem | None:
         summary += f" It has {size(room.free)} free."
     remedy = f"Enlarge the claim {', '.join(replica.claims)}, and rerun. Do not delete any of etcd's files."
     return Problem("volume-full", replica.name, summary, remedy)
-
-
-def check_dns(survey: Survey) -> list[Problem]:
-    if not survey.dns_error:
-        return []
-    summary = f"DNS does not resolve the name of a running pod: {survey.dns_error}"
-    remedy = (
-        f"Check the cluster's DNS, and that the headless Service {survey.workload.spec.get('serviceName', '')} exists "
-        "and has `publishNotReadyAddresses: true`. Then rerun."
-    )
-    return [Problem("dns-failed", "", summary, remedy)]
 
 
 def find_data_fault(replica: Replica, volume: Volume, cluster: MemberList, *, has_writes: bool) -> str:

@@ -53,8 +53,7 @@ def _check_member(replica: Replica, files: Certificates, authorities: Sequence[x
     if not file or not chain:
         return
     settings = replica.settings
-    verifies_clients = settings.values.get(_PEER.ca) or settings.is_on("peer-client-cert-auth")
-    is_also_client = verifies_clients and not settings.values.get("peer-client-cert-file")
+    is_also_client = settings.verifies_peers and not settings.values.get("peer-client-cert-file")
     hosts = []
     if settings.peer_host and names_in(chain[0]):  # Without a SAN, an etcd built with an old Go accepts the CN.
         hosts.append(settings.peer_host.rstrip("."))

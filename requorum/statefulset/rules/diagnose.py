@@ -16,18 +16,19 @@ from requorum.problems import Evidence, Problem
 from requorum.procedures.outlook import Outlook, add_decisions
 from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
 from requorum.statefulset.facts.obstacles import Obstacle
-from requorum.statefulset.facts.survey import Survey, names_of
+from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.rules.causes import (
     advise_plan,
-    check_dns,
     explain_failure,
     find_full_volume,
     find_pod_cause,
 )
 from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
 from requorum.statefulset.rules.login import check_asked, check_restored_login
+from requorum.statefulset.rules.losses import describe_loss
 from requorum.statefulset.rules.members import check_served_data, check_strangers, examine_members
-from requorum.statefulset.rules.misplaced import check_left_behind
+from requorum.statefulset.rules.misplaced import check_left_behind, describe_left_behind
+from requorum.statefulset.rules.names import check_dns, plan_names
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.quota import is_full
 from requorum.statefulset.rules.repair import plan_repair
@@ -39,7 +40,8 @@ from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refus
 def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspector, run: str, mode: Mode) -> Diagnosis:
     """Return the verdict with its `Work`. A refusal lists every decision that the operator has to make."""
     try:
-        return _describe_work(survey, _plan(survey, decisions, inspector, run))
+        work = plan_names(survey, _plan(survey, decisions, inspector, run), inspector)
+        return _describe_work(survey, work, describe_loss(survey, work, inspector))
     except RefusalError as refusal:
         problems = list(refusal.problems)
         diagnosis = replace(_describe_state(survey), settling=refusal.may_pass)
@@ -68,7 +70,7 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
         request = ""
     if not (request or decisions.replace or find_faults(survey)):
         refuse_if(check_left_behind(survey, inspector))
-        return Work(kept=names_of(survey.serving))
+        return Work(kept=names_of(survey.serving), warnings=tuple(describe_left_behind(survey, inspector)))
 
     refuse_if([*check_owner(survey.workload), *check_settings(survey)])
     is_stopping = rebuild is not None and rebuild.stage == "stopping"
@@ -108,18 +110,24 @@ def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -
         if problem.host in lost:
             continue
         may_be_lost = problem.host in without_exec and len(without_exec) < len(survey.replicas)
-        problems.append(_advise_on_lost(problem, decisions) if may_be_lost else problem)
+        problems.append(
+            _advise_on_lost(survey.replicas[problem.host], problem, decisions, inspector) if may_be_lost else problem
+        )
     may_pass = all(replica.obstacle and replica.obstacle.may_pass for replica in survey.unasked)
     refuse_if(problems, may_pass=may_pass)
 
 
-def _advise_on_lost(problem: Problem, decisions: Decisions) -> Problem:
+def _advise_on_lost(replica: Replica, problem: Problem, decisions: Decisions, inspector: Inspector) -> Problem:
+    """Offer `--lost` only for a member whose node has also failed to start a reader."""
     if problem.host in decisions.lost:
         return replace(
             problem, summary=lines(problem.summary, "`--lost` does not apply, because its volume can be read.")
         )
+    obstacle = inspector.volumes([replica])[replica.name].obstacle
+    if obstacle is None or obstacle.code != "volume-not-mounted":
+        return problem
     decision = Decisions(lost=(problem.host,))
-    advice = f"Only if its node starts no pods either, and cannot be brought back, {rerun_with(decision)}."
+    advice = f"Its node starts no pods either. Only if it cannot be brought back, {rerun_with(decision)}."
     return replace(problem, evidence=Evidence.UNREACHABLE_HOST).offering(decision, advice)
 
 
@@ -215,14 +223,8 @@ def _describe_state(survey: Survey) -> Diagnosis:
     return Diagnosis(verdict, tuple(proof), meaning=meaning, members=serving, never_written=never_written)
 
 
-def _describe_work(survey: Survey, work: Work) -> Diagnosis:
+def _describe_work(survey: Survey, work: Work, loss: Loss) -> Diagnosis:
     state = _describe_state(survey)
-    loss = "None. A majority of the members has its data."
-    if discarded := [replacement.pod for replacement in work.replacements if replacement.discards_writes]:
-        loss = f"Any writes that only {', '.join(discarded)} had are discarded. The files stay on the volumes."
-    elif work.rebuild:
-        loss = work.rebuild.loss
-
     if work.rebuild and work.stops_all:
         # Members that a probe keeps stopping serve now and then, which must not change the verdict.
         verdict = Verdict.RESTORE if work.rebuild.request or work.fatal_alarm or survey.serving else Verdict.LOST
@@ -236,9 +238,9 @@ def _describe_work(survey: Survey, work: Work) -> Diagnosis:
     return replace(
         state,
         verdict=verdict,
-        proof=(*state.proof, *reasons, *(work.forecast.notes if work.forecast else ())),
+        proof=(*state.proof, *reasons, *work.warnings, *(work.forecast.notes if work.forecast else ())),
         meaning="The cluster has quorum, but needs a repair." if verdict is Verdict.DEGRADED else "",
-        possible_loss=Loss(loss),
+        possible_loss=loss,
         to_start=work.start,
     ).with_plan(work)
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import combinations
+from itertools import combinations, permutations
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.state.api import Member, MemberList
-from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.fence import find_given_up
 from requorum.statefulset.rules.members import (
@@ -43,12 +43,26 @@ def find_discarded(
     # The survivor's data is kept, and so is that of every pod that does not contradict it.
     if decisions.survivor in candidates:
         contradicting = [pod for pod in candidates if {decisions.survivor, pod} in conflicts]
-        return (*given_up, *contradicting)
+        survivor = survey.replicas[decisions.survivor]
+        for history in survey.histories if not survivor.is_serving else ():
+            if has_other_writes(survivor.name, candidates[survivor.name], history[0], inspector):
+                contradicting += [replica.name for replica in history if replica.name in candidates]
+        return (*given_up, *sorted(set(contradicting)))
     # Only the operator chooses between histories. Even the one with the higher revision may be a new cluster.
     if conflicts or len(survey.histories) > 1:
         choices = compare_choices(_find_newest_of_each_history(candidates, conflicts), inspector)
-        raise RefusalError([ask_among_volumes("The volumes have different histories.", candidates, choices)])
+        complete = _find_complete(candidates, conflicts, inspector)
+        raise RefusalError([ask_among_volumes("The volumes have different histories.", candidates, choices, complete)])
     return given_up
+
+
+def _find_complete(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]], inspector: Inspector) -> str:
+    """Return the pod that has every write of the pods that it contradicts; empty if there is none."""
+    newest = max(volumes, key=lambda pod: volumes[pod].revision, default="")
+    if not conflicts or any(newest not in conflict for conflict in conflicts):
+        return ""
+    contradicting = set().union(*conflicts) - {newest}
+    return newest if all(inspector.is_ahead_of(newest, pod) for pod in contradicting) else ""
 
 
 def _find_conflicts(
@@ -56,6 +70,10 @@ def _find_conflicts(
 ) -> list[set[str]]:
     """Return the pairs of these pods whose data cannot both be kept."""
     conflicts = [set(pair) for pair in combinations(pods, 2) if _are_in_conflict(survey, *pair, inspector)]
+    for name, other in permutations(pods, 2):
+        # The copies of running members are from different moments.
+        if not survey.replicas[other].is_serving and _has_forgotten(volumes[name], volumes[other]):
+            conflicts.append({name, other})
     # The rebuild clears this alarm, which may be the only sign of a difference. The keys are therefore compared too.
     if find_fatal_alarm(survey, find_newest_alarms(volumes)) == CORRUPT:
         readable = [pod for pod in pods if not volumes[pod].damage]
@@ -82,6 +100,34 @@ def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector
     if earlier and earlier.stage == "stopping" and (name in earlier.discarded) != (other in earlier.discarded):
         return True
     return inspector.shares_history(name, other) is False
+
+
+def has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
+    """Return whether a volume may have acknowledged writes that a serving member lacks."""
+    if not volume.has_writes or serving.status is None:
+        return False
+    served = inspector.served(serving)
+    if volume.revision > served.revision or served.revision <= 1:
+        return True
+    is_shared = inspector.shares_served_history(name, serving)
+    if is_shared is False:
+        return True
+    # A snapshot says nothing about the writes that only the volume's WAL has.
+    is_undecided = is_shared is None or volume.unapplied_writes > 0
+    if is_undecided and volume.member_id and serving.claims and inspector.shares_served_wal(name, serving) is False:
+        return True
+    if volume.cluster_id in (0, serving.status.cluster_id):
+        return is_shared is None and volume.last[1] > max(served.last[1], serving.status.raft_index)
+    return is_shared is None or volume.unapplied_writes > 0
+
+
+def _has_forgotten(volume: Volume, other: Volume) -> bool:
+    """Return whether a volume is from a later term than another, but lacks writes that the other has applied.
+
+    Raft rules that out, unless an emptied voter has elected a member that was behind.
+    """
+    is_later = volume.last[0] > other.last[0] > 0
+    return is_later and not volume.damage and 1 < volume.highest_revision < other.revision
 
 
 def find_newest_volume(volumes: Mapping[str, Volume]) -> Volume:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from itertools import combinations
 
 from requorum import invocation
@@ -16,20 +16,30 @@ from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.facts.state.api import Member
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
-from requorum.statefulset.facts.volume import Volume
-from requorum.statefulset.rules.causes import LASTING, MOUNT_OBSTACLES, check_dns, find_full_volume, find_pod_cause
+from requorum.statefulset.facts.volume import NearbyData, Volume
+from requorum.statefulset.rules.causes import LASTING, MOUNT_OBSTACLES, find_full_volume, find_pod_cause
 from requorum.statefulset.rules.certificates import check_certificates_fit
-from requorum.statefulset.rules.misplaced import check_misplaced_data
+from requorum.statefulset.rules.misplaced import check_misplaced_data, find_misplaced_data
+from requorum.statefulset.rules.names import check_dns
 from requorum.statefulset.rules.pod_files import check_certificates
-from requorum.statefulset.rules.traps import check_storage, check_version
-from requorum.statefulset.rules.work import Inspector, refuse_if
+from requorum.statefulset.rules.traps import check_settings, check_storage, check_version, find_unknown_settings
+from requorum.statefulset.rules.work import Inspector, Work, refuse_if
 
 
 @dataclass(frozen=True)
 class Examined:
     volumes: dict[str, Volume]
+    """Every volume that could be read, also if its pod is lost."""
     lost: tuple[str, ...]
-    """The members that are declared lost, and whose volumes cannot be mounted."""
+    """The members that are declared lost, and whose pods cannot start."""
+    unread: tuple[str, ...] = ()
+    """See `Work.unread`."""
+    misplaced: tuple[tuple[str, NearbyData], ...] = ()
+    """See `Work.misplaced`."""
+
+    def add_to(self, work: Work) -> Work:
+        """Return the work with the data that it leaves unread or gives up."""
+        return replace(work, unread=self.unread, misplaced=self.misplaced)
 
 
 def examine_members(
@@ -40,7 +50,9 @@ def examine_members(
     lost = _find_just_fenced(survey, replicas)
     failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
     causes = [find_pod_cause(survey, replica) for replica in failed]
-    lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
+    lost_volumes = _read_stuck_pods(survey, list(filter(None, causes)), decisions, inspector)
+    lost += _require_no_causes(survey, list(filter(None, causes)), decisions, readable=lost_volumes)
+    left_out = _find_left_out_by_rebuild(survey, replicas, decisions)
     refuse_if(check_dns(survey), may_pass=True)
 
     volumes = inspector.volumes([replica for replica in replicas if replica.name not in lost])
@@ -56,8 +68,48 @@ def examine_members(
             refuse_if(check_version(name, volume.listing.version))
             causes.append(find_full_volume(survey.replicas[name], volume.listing.room))
     lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
-    refuse_if(check_misplaced_data(survey, volumes, decisions, inspector))
-    return Examined({name: volume for name, volume in volumes.items() if name not in lost}, lost)
+
+    readable = {name: volume for name, volume in sorted((volumes | lost_volumes).items()) if not volume.obstacle}
+    misplaced = find_misplaced_data(survey, readable, inspector)
+    refuse_if(check_misplaced_data(survey, misplaced, decisions, inspector))
+    unread = tuple(name for name in lost if name not in readable and name not in survey.fenced)
+    return Examined(readable, tuple(dict.fromkeys((*lost, *left_out))), unread, misplaced)
+
+
+def _read_stuck_pods(
+    survey: Survey, causes: Sequence[Problem], decisions: Decisions, inspector: Inspector
+) -> dict[str, Volume]:
+    """Return the readable volumes of the pods that are stuck, if those are declared lost or could be.
+
+    A pod can lack a node or a Secret while nothing is wrong with its volume.
+    """
+    stuck = []
+    for cause in causes:
+        may_be_lost = cause.host in decisions.lost or _may_give_up(survey, causes)
+        if cause.code == "volume-not-mounted" and may_be_lost and cause.host not in survey.fenced:
+            stuck.append(survey.replicas[cause.host])
+    volumes = inspector.volumes(stuck)
+    refuse_if(
+        volume.obstacle
+        for volume in volumes.values()
+        if volume.obstacle and volume.obstacle.code != "volume-not-mounted"
+    )
+    return {name: volume for name, volume in volumes.items() if volume.listing}
+
+
+def _find_left_out_by_rebuild(survey: Survey, replicas: Sequence[Replica], decisions: Decisions) -> list[str]:
+    """Return the lost pods whose data an interrupted rebuild uses. They no longer have a pod that shows a fault."""
+    rebuild = survey.rebuild
+    if rebuild is None:
+        return []
+    left_out = set(rebuild.fetched).difference(rebuild.pods).intersection(decisions.lost)
+    return [replica.name for replica in replicas if replica.name in left_out]
+
+
+def _may_give_up(survey: Survey, causes: Sequence[Problem]) -> bool:
+    """Return whether giving up members lets other work go ahead, and leaves some member."""
+    blocks_work = not survey.serving or len(survey.failed) > len(causes) or survey.has_alarm(NOSPACE)
+    return blocks_work and len(causes) < len(survey.replicas)
 
 
 def _find_just_fenced(survey: Survey, replicas: Sequence[Replica]) -> tuple[str, ...]:
@@ -68,22 +120,25 @@ def _find_just_fenced(survey: Survey, replicas: Sequence[Replica]) -> tuple[str,
     return tuple(replica.name for replica in replicas if replica.name in fence.pods)
 
 
-def _require_no_causes(survey: Survey, causes: Sequence[Problem], decisions: Decisions) -> tuple[str, ...]:
+def _require_no_causes(
+    survey: Survey, causes: Sequence[Problem], decisions: Decisions, readable: Collection[str] = ()
+) -> tuple[str, ...]:
     """Raise RefusalError for the causes, except for members that are rightly declared lost. Return those."""
     lost = []
     problems = []
-    # Giving up a member helps only if it lets other work go ahead, and if some member is left.
-    blocks_work = not survey.serving or len(survey.failed) > len(causes) or survey.has_alarm(NOSPACE)
-    may_give_up = blocks_work and len(causes) < len(survey.replicas)
+    may_give_up = _may_give_up(survey, causes)
     for cause in causes:
         if cause.code not in MOUNT_OBSTACLES:
             problems.append(cause)
         elif cause.host in decisions.lost:
             lost.append(cause.host)
+        elif cause.host in readable:
+            summary = lines(cause.summary, "Its volume can be read.")
+            problems.append(Problem("pod-not-started", cause.host, summary, cause.remedy))
         else:
             problems += [cause, _ask_if_lost(cause)] if may_give_up else [cause]
-    may_pass = any(cause in problems and cause.code not in LASTING for cause in causes)
-    refuse_if(problems, may_pass=may_pass)
+    may_pass = any(cause.host not in lost and cause.code not in LASTING for cause in causes)
+    refuse_if(dict.fromkeys(problems), may_pass=may_pass)
     return tuple(lost)
 
 
@@ -108,6 +163,9 @@ def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisi
     """Yield the members without a pod that are not declared lost. They may be running elsewhere."""
     for member in find_strangers(survey, members):
         if member.hex_id not in decisions.lost:
+            if survey.failed and find_unknown_settings(survey) & {"name", "initial-advertise-peer-urls"}:
+                yield from check_settings(survey)  # It may be the member of a failed pod.
+                return
             summary = f"The member {member.hex_id} at {', '.join(member.peer_urls)} has no pod in this StatefulSet."
             remedy = "If the StatefulSet was scaled down by mistake, scale it up again."
             problem = Problem("member-not-in-inventory", "", summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
@@ -134,11 +192,16 @@ def compare_choices(pods: Iterable[str], inspector: Inspector) -> list[Choice]:
 
 
 def ask_for_survivor(
-    finding: str, revisions: Mapping[str, int], key_counts: Mapping[str, int], choices: Sequence[Choice] = ()
+    finding: str,
+    revisions: Mapping[str, int],
+    key_counts: Mapping[str, int],
+    choices: Sequence[Choice] = (),
+    complete: str = "",
 ) -> Problem:
     """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster.
 
-    A pod is recommended only if no other has any write. A revision of 0 is unknown.
+    A pod is recommended only if no other has any write, or if it is known to be `complete`, with every write of the
+    others. A revision of 0 is unknown.
     """
     key_counts = dict(key_counts)
     for choice in choices:
@@ -149,7 +212,7 @@ def ask_for_survivor(
     for name in sorted(revisions):
         keys = f", {plural(key_counts[name], 'key')}" if revisions[name] and name in key_counts else ""
         listed.append(command(f"{name}: revision {revisions[name] or 'unknown'}{keys}"))
-    listed += (describe_choice(choice.kept, choice.other, choice.loss) for choice in choices)
+    listed += (describe_choice(choice.kept, choice.other, choice.loss) for choice in choices if choice.kept != complete)
     summary = lines(finding, *listed)
     remedy = (
         "Choose the pod whose data is kept. Any other history is moved aside, and clients no longer see its writes."
@@ -157,6 +220,10 @@ def ask_for_survivor(
     if all(revisions[name] == 1 for name in ordered[:-1]):
         remedy += f" Only {ordered[-1]} has any."
         return Problem("split-history", "", summary, remedy, Decisions(survivor=ordered[-1]), Evidence.CONFLICTING_DATA)
+    if complete:
+        decision = Decisions(survivor=complete)
+        remedy = f"{complete} has every write of the others, and later ones. To keep them, {rerun_with(decision)}."
+        return Problem("split-history", "", summary, remedy, decision, Evidence.CONFLICTING_DATA)
     problem = Problem("split-history", "", summary, f"{remedy} Run one of these:", evidence=Evidence.CONFLICTING_DATA)
     for name in ordered:
         decision = Decisions(survivor=name)
@@ -164,10 +231,12 @@ def ask_for_survivor(
     return problem
 
 
-def ask_among_volumes(finding: str, volumes: Mapping[str, Volume], choices: Sequence[Choice] = ()) -> Problem:
+def ask_among_volumes(
+    finding: str, volumes: Mapping[str, Volume], choices: Sequence[Choice] = (), complete: str = ""
+) -> Problem:
     revisions = {name: volume.highest_revision for name, volume in volumes.items()}
     key_counts = {name: volume.key_count for name, volume in volumes.items() if volume.key_count is not None}
-    return ask_for_survivor(finding, revisions, key_counts, choices)
+    return ask_for_survivor(finding, revisions, key_counts, choices, complete)
 
 
 def check_served_data(survey: Survey, choices: Sequence[Choice] = ()) -> list[Problem]:

@@ -59,8 +59,8 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     if not _is_start_ruled_out(survey, inputs):
         work = _plan_start(survey, examined, decisions, inspector)
         if work is not None:
-            return work
-    return plan_rebuild(survey, inputs, decisions, inspector, name)
+            return examined.add_to(work)
+    return examined.add_to(plan_rebuild(survey, inputs, decisions, inspector, name))
 
 
 def _is_start_ruled_out(survey: Survey, inputs: RebuildInput) -> bool:
@@ -83,7 +83,7 @@ def _is_start_ruled_out(survey: Survey, inputs: RebuildInput) -> bool:
 
 def _plan_start(survey: Survey, examined: Examined, decisions: Decisions, inspector: Inspector) -> Work | None:
     """Return the work that starts an intact majority; None if there is none."""
-    majority = _find_intact_majority(survey, examined.volumes)
+    majority = _find_intact_majority(survey, examined)
     if majority is None:
         return None
     start = _choose_pods_to_start(survey, majority)
@@ -112,15 +112,17 @@ class _Majority:
     replacements: tuple[Replacement, ...]
 
 
-def _find_intact_majority(survey: Survey, volumes: Mapping[str, Volume]) -> _Majority | None:
+def _find_intact_majority(survey: Survey, examined: Examined) -> _Majority | None:
     """Return the members that can form a quorum as they are; None if they cannot, or if that would lose writes."""
+    volumes = examined.volumes
     # A fenced volume belongs to the earlier cluster, whose Raft index says nothing about the present one.
     current = {name: volume for name, volume in volumes.items() if name not in survey.fenced}
     if not current or _is_membership_uncertain(volumes):
         return None
     cluster = find_newest_membership(current)
-    replacements = _replace_faulty(survey, volumes, cluster)
-    intact = [survey.replicas[name] for name in volumes if name not in replacements]
+    usable = {name: volume for name, volume in volumes.items() if name not in examined.lost}
+    replacements = _replace_faulty(survey, usable, cluster)
+    intact = [survey.replicas[name] for name in usable if name not in replacements]
     if not _can_elect_leader(intact, cluster):
         return None
     newest = max((volumes[replica.name] for replica in intact), key=lambda volume: volume.highest_revision)

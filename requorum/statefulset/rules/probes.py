@@ -69,8 +69,7 @@ def _is_fatal(survey: Survey, alarm: str) -> bool:
 
 
 def _is_ready(replica: Replica) -> bool:
-    statuses = replica.pod.status.get("containerStatuses", ()) if replica.pod else ()
-    return replica.is_serving and all(status.get("ready") for status in statuses)
+    return replica.is_serving and replica.is_ready
 
 
 def _may_fail_for(alarm: str, probe: Json) -> bool:

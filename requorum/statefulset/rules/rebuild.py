@@ -27,6 +27,7 @@ from requorum.statefulset.rules.histories import (
     find_newest_membership,
     find_newest_volume,
 )
+from requorum.statefulset.rules.losses import NO_LOSS_IN_VOLUMES, describe_unread
 from requorum.statefulset.rules.members import (
     Examined,
     check_strangers,
@@ -71,7 +72,8 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
     refuse_if(check_scaling(survey.workload))
     if inputs.sources:
         refuse_if(check_strangers(survey, find_newest_membership(inputs.sources).members, decisions))
-    mounted = _require_mounted_pods(survey, volumes)
+    usable = {pod: volume for pod, volume in volumes.items() if pod not in inputs.examined.lost}
+    mounted = _require_mounted_pods(survey, usable)
 
     # No pod survives as a member. As in a salvage (`salvage.sources`), the best database among the sources is the base,
     # and their WALs add the later writes.
@@ -79,7 +81,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
     forecast = _add_loss_since_fence(survey, inputs.sources, forecast)
     space = _plan_space(survey, inputs, survey.replicas[mounted[0]], forecast.size)
     problems = list(check_accepted(forecast, decisions))
-    problems += _check_restorable(survey, volumes, forecast, space.restored_size)
+    problems += _check_restorable(survey, usable, forecast, space.restored_size)
     refuse_if(problems)
 
     members = _choose_members(survey, inputs, mounted)
@@ -90,7 +92,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
         sources=tuple(inputs.sources),
         discarded=inputs.discarded,
         request=inputs.request,
-        loss=_describe_loss(forecast, inputs.discarded),
+        loss=_describe_loss(forecast, inputs.discarded, inputs.examined.unread),
         old_ids=list_old_ids(survey, volumes),
     )
     rebuild = _protect_patroni(rebuild, forecast, decisions, inspector)
@@ -105,6 +107,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
         replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in members if pod not in pods),
         kept=pods,
         lost=tuple(pod for pod in survey.replicas if pod not in members),
+        newest_source=max(inputs.sources, key=lambda pod: inputs.sources[pod].highest_revision, default=""),
     )
     return fence_after_rebuild(survey, work)
 
@@ -164,12 +167,14 @@ def _choose_members(survey: Survey, inputs: RebuildInput, mounted: list[str]) ->
     return choose_new_members(survey, inputs.examined.lost, mounted, intact, old_voters or len(survey.replicas))
 
 
-def _describe_loss(forecast: Forecast, discarded: Sequence[str]) -> str:
+def _describe_loss(forecast: Forecast, discarded: Sequence[str], unread: Sequence[str]) -> str:
     """Return the whole loss. The forecast was made without the discarded volumes."""
     losses = list(forecast.losses)
     if discarded:
         losses.append(f"Writes that only {', '.join(discarded)} had are discarded.")
-    return lines(*losses) or "None. The volumes have no write that the new cluster will lack."
+    if unread:
+        losses.append(describe_unread(unread))
+    return lines(*losses) or NO_LOSS_IN_VOLUMES
 
 
 def _protect_patroni(rebuild: Rebuild, forecast: Forecast, decisions: Decisions, inspector: Inspector) -> Rebuild:

@@ -6,7 +6,7 @@ Emptied pods can bootstrap a cluster with the old ID, and the failed member then
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum.audit.text import size
@@ -21,7 +21,9 @@ from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
 from requorum.statefulset.rules.fence import fence_after_repair, is_earlier_cluster, is_given_up, postpone_cut_off_joins
+from requorum.statefulset.rules.histories import has_other_writes
 from requorum.statefulset.rules.members import (
+    Examined,
     ask_among_volumes,
     check_served_data,
     check_strangers,
@@ -29,6 +31,7 @@ from requorum.statefulset.rules.members import (
     examine_members,
     find_strangers,
 )
+from requorum.statefulset.rules.names import check_names_at_start
 from requorum.statefulset.rules.probes import find_fatal_alarm, is_waiting_needlessly
 from requorum.statefulset.rules.quota import is_full
 from requorum.statefulset.rules.traps import check_start_without_quorum, check_storage, check_volume_room
@@ -44,6 +47,7 @@ class _Remedies:
 
     start: list[str] = field(default_factory=list)
     replacements: list[Replacement] = field(default_factory=list)
+    abandoned: list[str] = field(default_factory=list)
 
 
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
@@ -62,7 +66,7 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
     refuse_if(check_strangers(survey, cluster.members, decisions))
 
     examined = examine_members(survey, survey.failed, decisions, inspector)
-    remedies = _choose_remedies(survey, examined.volumes, kept, cluster, decisions, inspector)
+    remedies = _choose_remedies(survey, examined, kept, cluster, decisions, inspector)
     if remedies is None:
         return None
     work = Work(
@@ -72,7 +76,9 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         disarms_corrupt=_has_alarm(kept, CORRUPT),
         kept=(*names_of(kept), *remedies.start),
         lost=examined.lost,
+        abandoned=tuple(remedies.abandoned),
     )
+    work = examined.add_to(work)
     if work.frees_space:
         data = inspector.served(kept[0])
         work = replace(work, usage=data.usage)
@@ -134,7 +140,7 @@ def _keep_quorum(
 
 def _choose_remedies(
     survey: Survey,
-    volumes: Mapping[str, Volume],
+    examined: Examined,
     kept: Sequence[Replica],
     cluster: MemberList,
     decisions: Decisions,
@@ -146,21 +152,28 @@ def _choose_remedies(
     """
     remedies = _Remedies()
     unexplained = []
-    for name, volume in volumes.items():
+    survivor = examined.volumes.get(decisions.survivor)
+    if survivor and _is_chosen_over_cluster(survey, decisions.survivor, survivor, kept[0], inspector):
+        return None
+    # If several volumes have other writes, the operator is asked about the newest.
+    for name, volume in sorted(examined.volumes.items(), key=lambda item: -item[1].highest_revision):
         replica = survey.replicas[name]
         reason = _find_reason_to_replace(replica, volume, kept[0], cluster, decisions)
         old_id = f"{volume.member_id:x}"
         begun = _find_begun_replacements(survey, name)
-        if any(replacement.discards_writes for replacement in begun):
+        if name not in examined.lost and any(replacement.discards_writes for replacement in begun):
             # An interrupted run has already settled that these writes are discarded.
             remedies.replacements += begun
-        elif _has_other_writes(name, volume, kept[0], inspector):
+        elif has_other_writes(name, volume, kept[0], inspector):
             # This may be the only copy of the real data, even if it is damaged. The operator has to choose.
-            if decisions.survivor == name:
-                return None
             if not is_given_up(survey, name, kept[0]):
                 _require_survivor(name, volume, kept, decisions, inspector)
-            remedies.replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
+            if name in examined.lost:
+                remedies.abandoned.append(name)
+            else:
+                remedies.replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
+        elif name in examined.lost:
+            continue
         elif begun:
             # From here on, the volume shows no write that the serving cluster lacks, so no choice is needed.
             remedies.replacements += begun
@@ -171,8 +184,16 @@ def _choose_remedies(
         else:
             # Nothing blames the data, and a new member would meet an outside cause too.
             unexplained.append(explain_failure(survey, replica))
-    refuse_if(unexplained, may_pass=True)
+    if unexplained:
+        refuse_if([*unexplained, *check_names_at_start(survey, inspector)], may_pass=True)
+    remedies.start.sort()
+    remedies.replacements.sort(key=lambda replacement: replacement.pod)
     return remedies
+
+
+def _is_chosen_over_cluster(survey: Survey, name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
+    is_discarded = any(replacement.discards_writes for replacement in _find_begun_replacements(survey, name))
+    return not is_discarded and has_other_writes(name, volume, serving, inspector)
 
 
 def _find_reason_to_replace(
@@ -195,28 +216,18 @@ def _can_start_help(survey: Survey, replica: Replica) -> bool:
     return needs_new_pod(survey, replica) or replica.log.is_out_of_space or is_waiting_needlessly(survey, replica)
 
 
-def _has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
-    """Return whether a volume may have acknowledged writes that a serving member lacks."""
-    if not volume.has_writes or serving.status is None:
-        return False
-    served = inspector.served(serving)
-    if volume.revision > served.revision or served.revision <= 1:
-        return True
-    is_shared = inspector.shares_served_history(name, serving)
-    if is_shared is False:
-        return True
-    if volume.cluster_id in (0, serving.status.cluster_id):
-        return is_shared is None and volume.last[1] > max(served.last[1], serving.status.raft_index)
-    return is_shared is None or volume.unapplied_writes > 0
-
-
 def _require_survivor(
     name: str, volume: Volume, kept: Sequence[Replica], decisions: Decisions, inspector: Inspector
 ) -> None:
     if decisions.survivor not in names_of(kept):
+        served = inspector.served(kept[0])
         finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
-        volumes = {name: volume, kept[0].name: inspector.served(kept[0])}
-        raise RefusalError([ask_among_volumes(finding, volumes, compare_choices(volumes, inspector))])
+        complete = ""
+        if inspector.is_ahead_of(name, kept[0].name):
+            finding = f"The volume of {name} has writes that the serving cluster lacks."
+            complete = name
+        volumes = {name: volume, kept[0].name: served}
+        raise RefusalError([ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)])
 
 
 def _has_alarm(replicas: Sequence[Replica], alarm: str) -> bool:
@@ -255,6 +266,7 @@ def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_si
     refuse_if(problems)
 
     removals = find_strangers(survey, cluster.members)
+    work = replace(work, strangers=tuple(member.id for member in removals))
     if work.repairs:  # etcd adds no member while a voter is down, and a returning one would raise its alarm again.
         for name in work.lost:
             removals += filter(survey.replicas[name].is_listed_as, cluster.members)

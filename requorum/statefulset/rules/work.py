@@ -18,7 +18,10 @@ from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import unpack_clusters
 from requorum.statefulset.facts.survey import Replica
-from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.facts.volume import NearbyData, Volume
+
+GIVEN_SNAPSHOT = "the snapshot"
+"""Stands for the operator's snapshot where a pod's name is expected."""
 
 
 @dataclass(frozen=True)
@@ -72,6 +75,19 @@ class Work:
     """The alarm for which a probe keeps stopping the members, so that only a rebuild can end it."""
     compacts_snapshot: bool = False
     """The old revisions are dropped before the restore, because a probe would stop a member whose quota is full."""
+    joins_without_name: bool = False
+    """DNS gives a pod its name only once it is Ready, so a new member has to connect to the leader first."""
+    unread: tuple[str, ...] = ()
+    """The lost pods whose volumes could not be read, except for those that an earlier run has given up."""
+    strangers: tuple[int, ...] = ()
+    """The IDs of the lost members that have no pod."""
+    abandoned: tuple[str, ...] = ()
+    """The lost pods that keep their files, although those have writes that the cluster lacks."""
+    misplaced: tuple[tuple[str, NearbyData], ...] = ()
+    """The data outside the members' data directories that is given up, each with its pod."""
+    newest_source: str = ""
+    """The pod with the newest data among a rebuild's sources."""
+    warnings: tuple[str, ...] = ()
 
     @property
     def replaced(self) -> tuple[str, ...]:
@@ -138,8 +154,29 @@ class Inspector(Protocol):
     def shares_served_history(self, name: str, serving: Replica) -> bool | None:
         """Compare a volume with the snapshot of a serving member."""
 
+    def shares_wal(self, name: str, other: str) -> bool | None:
+        """Compare the WALs of two volumes that have been read. None means that they have nothing to compare."""
+
+    def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
+        """Compare a volume's WAL with that of a serving member. Raises RefusalError if that cannot be read."""
+
+    def is_ahead_of(self, name: str, other: str) -> bool:
+        """Return whether a volume is known to have every write of another pod, and later ones."""
+
+    def has_writes(self, name: str) -> bool:
+        """Return whether a pod serves, or its volume has been read and has writes."""
+
+    def nearby(self, replicas: Sequence[Replica]) -> dict[str, tuple[NearbyData, ...]]:
+        """Return the data outside these members' data directories, as far as their volumes can be mounted at once."""
+
+    def look_up(self, *, is_ready: bool) -> str:
+        """Return why a pod with this readiness has no DNS name; empty if it has one. Raises RefusalError."""
+
     def compare_keys(self, kept: str, other: str) -> KeyLoss:
-        """Return what keeping one pod's data loses of another's. Each must serve, or its volume must have been read."""
+        """Return what keeping one pod's data loses of another's. Each must serve, or its volume must have been read.
+
+        A name can also be `GIVEN_SNAPSHOT`, or the label of `NearbyData`.
+        """
 
     def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
         """Return how Patroni's elections would end, as seen from beside a member."""

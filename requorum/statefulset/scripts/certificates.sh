@@ -1,7 +1,8 @@
 #!/bin/sh
 # Print the time, and the certificates in each file. A private key in the same file is left out.
 # Usage: certificates.sh FILE...
-echo "time $(date +%s)"
+now=$(date +%s) || exit
+echo "time $now"
 for path; do
     [ -r "$path" ] || continue
     echo "file $path"

@@ -5,7 +5,7 @@
 # Usage: etcdctl.sh PROGRAM [ARGUMENT...]
 IFS= read -r login
 password=${ETCD_ROOT_PASSWORD:-}
-[ -z "${ETCD_ROOT_PASSWORD_FILE:-}" ] || password=$(cat "$ETCD_ROOT_PASSWORD_FILE")
+[ -z "${ETCD_ROOT_PASSWORD_FILE:-}" ] || IFS= read -r password < "$ETCD_ROOT_PASSWORD_FILE"
 login=${login:-${password:+root:$password}}
 if [ -n "$login" ]; then
     export ETCDCTL_USER="$login"

@@ -1,12 +1,18 @@
 #!/bin/sh
-# Print each directory with etcd's data, except for the member's own and those that a recovery has moved aside.
-# Usage: nearby.sh MEMBER_DIR ROOT...
-own=$1
-shift
-find "$@" -mindepth 1 -maxdepth 8 -name 'requorum-*' -prune \
-    -o -type f -size +0 \( -path '*/snap/db' -o -path '*/wal/*.wal' \) -print 2> /dev/null |
+# Print `snap DIRECTORY` for each database and `wal DIRECTORY` for each WAL segment, whatever the directories are called.
+# The member's own directories are left out, and so are those that a recovery has moved aside.
+# Usage: nearby.sh SNAP_DIR WAL_DIR ROOT...
+own_snap=$(stat -Lc %d:%i "$1" 2> /dev/null)
+own_wal=$(stat -Lc %d:%i "$2" 2> /dev/null)
+shift 2
+find "$@" -mindepth 1 -maxdepth 8 \( -name 'requorum-*' -o -name wal.tmp \) -prune \
+    -o -type f -size +0 \( -path '*/snap*/db' -o -name '????????????????-????????????????.wal' \) -print 2> /dev/null |
     while IFS= read -r file; do
-        member=${file%/*/*}
-        # The member's own directory can be mounted under two paths.
-        [ "$(stat -Lc %d:%i "$member")" = "$(stat -Lc %d:%i "$own" 2> /dev/null)" ] || printf '%s\n' "$member"
+        directory=${file%/*}
+        # The member's own directories can be mounted under two paths.
+        case $(stat -Lc %d:%i "$directory") in "$own_snap" | "$own_wal") continue ;; esac
+        case $file in
+            *.wal) printf 'wal %s\n' "$directory" ;;
+            *) printf 'snap %s\n' "$directory" ;;
+        esac
     done

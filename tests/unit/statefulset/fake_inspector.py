@@ -15,7 +15,7 @@ from requorum.platforms.patroni.elections import Elections, Prospect
 from requorum.problems import Problem
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.survey import Replica, Survey
-from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.diagnose import diagnose_statefulset
 from requorum.statefulset.rules.work import Forecast, Work
 from tests.unit.statefulset.builders import volume
@@ -31,6 +31,10 @@ class FakeInspector:
     request: str = ""
     predicted: Forecast | None = None
     credentials: Login | None = None
+    other_wal: tuple[str, ...] = ()
+    """The pods whose WAL contradicts that of the rest, although their databases do not show it."""
+    nameless: tuple[bool, ...] = ()
+    """The values of readiness with which a pod has no DNS name."""
 
     def __post_init__(self) -> None:
         self._read: dict[str, Volume] = {}
@@ -56,6 +60,25 @@ class FakeInspector:
     def shares_served_history(self, name: str, serving: Replica) -> bool | None:
         assert serving.is_serving
         return self._compare(name, serving.name)
+
+    def shares_wal(self, name: str, other: str) -> bool | None:
+        return (name in self.other_wal) == (other in self.other_wal)
+
+    def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
+        assert serving.is_serving
+        return self.shares_wal(name, serving.name)
+
+    def is_ahead_of(self, name: str, other: str) -> bool:
+        return self._read[name].revision > self.contents[other].highest_revision and bool(self._compare(name, other))
+
+    def has_writes(self, name: str) -> bool:
+        return self.contents[name].has_writes
+
+    def nearby(self, replicas: Sequence[Replica]) -> dict[str, tuple[NearbyData, ...]]:
+        return {replica.name: self.contents[replica.name].nearby for replica in replicas}
+
+    def look_up(self, *, is_ready: bool) -> str:
+        return "lookup etcd-0.peers: no such host" if is_ready in self.nameless else ""
 
     def compare_keys(self, kept: str, other: str) -> KeyLoss:
         """Each pod has one key of its own, which is named after it."""

@@ -42,6 +42,7 @@ def test_the_member_can_be_declared_lost():
 
 def test_a_member_on_a_working_node_cannot_be_declared_lost():
     assert "--lost" not in refusal(diagnose(CLUSTER, {1: EMPTY}, LOST), "member-not-asked").remedy
+    assert "--lost" not in refusal(diagnose(CLUSTER, {1: EMPTY}), "member-not-asked").remedy
     denied = survey(leaderless(0), crashing(1), replace(HANGING, obstacle=Obstacle.LOGIN))
     refusal(diagnose(denied, NO_READER, LOST), "auth-refused")
 

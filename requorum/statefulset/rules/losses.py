@@ -1,0 +1,71 @@
+"""State what the planned work loses.
+
+Invariant: "None" needs evidence from every volume. Data that is given up is counted before the run, and listed after it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from requorum.diagnosis.assessment.choices import describe_choice
+from requorum.diagnosis.verdict.loss import Loss
+from requorum.diagnosis.wording import lines
+from requorum.statefulset.facts.marker import PLAIN_RESTORE
+from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Inspector, Work
+
+NO_LOSS_IN_VOLUMES = "None. The volumes have no write that the new cluster will lack."
+
+
+def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
+    """Return the whole loss. A plan does not record the counts, which change while clients write."""
+    losses = []
+    if work.rebuild and work.rebuild.loss != NO_LOSS_IN_VOLUMES:
+        losses.append(work.rebuild.loss)
+    if discarded := ", ".join(_list_discarded_by_repair(work)):
+        losses.append(f"Any writes that only {discarded} had are discarded. The files stay on the volumes.")
+    for name, data in work.misplaced:
+        losses.append(f"{name}: Writes that are only in {data.describe()} are lost.")
+    counts = tuple(dict.fromkeys(_count_losses(survey, work, inspector)))
+
+    unread = [f"the member {member_id:x}" for member_id in work.strangers]
+    if not work.rebuild:  # A rebuild keeps this in its marker.
+        unread += work.unread
+    if unread and (work.repairs or work.start):
+        losses.append(describe_unread(unread))
+    if not losses:
+        return Loss(NO_LOSS_IN_VOLUMES if work.rebuild else "None. A majority of the members has its data.")
+    return Loss(lines(*losses, *counts), volatile=counts)
+
+
+def describe_unread(names: Sequence[str]) -> str:
+    return f"The data of {', '.join(names)} was not read, so it is unknown whether it has other writes."
+
+
+def _list_discarded_by_repair(work: Work) -> list[str]:
+    replaced = [replacement.pod for replacement in work.replacements if replacement.discards_writes]
+    return [*replaced, *work.abandoned]
+
+
+def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[str]:
+    others = _list_discarded_by_repair(work)
+    kept = "".join(work.running[:1] or work.kept[:1])
+    if work.rebuild:
+        if work.forecast is None:  # An earlier run has shown the counts, and has moved the files aside.
+            return
+        others += work.rebuild.discarded
+        kept = work.newest_source
+        if work.rebuild.request.startswith(PLAIN_RESTORE):
+            kept = GIVEN_SNAPSHOT
+            others += [work.newest_source] if work.newest_source and work.forecast.needs.accept_loss else []
+    if not kept:
+        return
+
+    compared = set()
+    for name in others:
+        history = survey.replicas[name].fingerprint or name
+        if history not in compared and inspector.has_writes(name):
+            compared.add(history)
+            yield describe_choice(kept, name, inspector.compare_keys(kept, name))
+    for _, data in work.misplaced:
+        yield describe_choice(kept, data.place, inspector.compare_keys(kept, data.label))
