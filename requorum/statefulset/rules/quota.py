@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from requorum.diagnosis.preflight.capacity import has_room
 from requorum.statefulset.facts.settings import Settings
+from requorum.statefulset.facts.survey import Survey
 
 
 def find_quota(settings: Settings) -> int | None:
@@ -17,3 +18,16 @@ def is_full(size: int, settings: Settings, *, had_alarm: bool = False) -> bool:
     if quota is None:
         return had_alarm
     return not has_room(size, quota)
+
+
+def is_alarm_leftover(survey: Survey, size: int) -> bool:
+    """Return whether NOSPACE has outlasted its cause, given the largest database. Only disarming it is then needed.
+
+    A running member has the quota of its own pod, which may be older than the template.
+    """
+    settings = []
+    for name, replica in survey.replicas.items():
+        settings.append(replica.settings)
+        if replica.is_running:
+            settings.append(survey.workload.settings(name, replica.pod))
+    return not any(is_full(size, member, had_alarm=True) for member in settings)
