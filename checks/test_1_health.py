@@ -18,6 +18,7 @@ from requorum.api import (
     check_not_declared_lost,
     check_same_member_list,
     check_starts_at_boot,
+    check_unique_names,
     check_verdict,
     command_for,
     describe_left_out,
@@ -61,6 +62,9 @@ def test_same_member_list(cluster: Cluster) -> None:
     """Two different member lists mean two clusters, even if both are healthy."""
     with postcondition("all healthy members have the same member list"):
         require(check_same_member_list(cluster.reached))
+    with postcondition("each member has its own name"):
+        for facts in cluster.reached:
+            require(check_unique_names(facts.api.members.members if facts.api.members else ()))
     if left_out := describe_left_out(cluster, lambda facts: facts.api.members):
         skip(left_out)
 

@@ -31,6 +31,7 @@ from requorum.diagnosis.health import (
     reachability,
     upgrade_notes,
 )
+from requorum.diagnosis.member_names import check_unique_names
 from requorum.diagnosis.preflight.capacity import (
     NOSPACE,
     check_capacity,
