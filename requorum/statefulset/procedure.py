@@ -71,8 +71,10 @@ class Recovery(Description[StatefulSetRun]):
             yield "Remove", f"The lost members {', '.join(f'{member_id:x}' for member_id in work.removals)}."
         if work.compacts_snapshot:
             yield "Compact", "All old revisions are dropped before the restore, to make room below the quota."
-        if work.frees_space:
+        if self.run.compacts:
             yield "Compact", "All old revisions are dropped, and one member at a time is defragmented."
+        elif work.frees_space:
+            yield "Quota", "The database is well below its quota now, so the history is kept."
         if work.frees_space or work.disarms_corrupt:
             yield "Disarm", "The alarm that blocks writes."
         for replacement in work.replacements:

@@ -28,6 +28,7 @@ from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.marker import Rebuild
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.quota import is_alarm_leftover
 from requorum.statefulset.rules.work import Work
 from requorum.statefulset.undelete.facts import PodKeys
 
@@ -155,6 +156,13 @@ class StatefulSetRun(BaseRun):
         return narrows_range and self.survey.workload.deletes_claims_when_scaled
 
     @property
+    def compacts(self) -> bool:
+        """The serving members have to drop their old revisions before the NOSPACE alarm can be disarmed."""
+        if not self.work.frees_space:
+            return False
+        return self.work.rebuild is not None or not is_alarm_leftover(self.survey, self.database_size)
+
+    @property
     def discarding_pods(self) -> list[str]:
         """The pods whose old data may have keys that the cluster lacks, also if an earlier run has moved it aside."""
         replacements = (*self.survey.replacements, *self.work.replacements)
@@ -203,7 +211,7 @@ class StatefulSetRun(BaseRun):
         roles[On.RETENTION_ONCE] = self.must_retain_claims
         roles[On.AGREEMENT_ONCE] = work.repairs or not work.stops_all
         roles[On.DISCARD_ONCE] = bool(self.discarding_pods)
-        roles[On.QUOTA_ONCE] = work.frees_space
+        roles[On.QUOTA_ONCE] = self.compacts
         roles[On.ALARM_ONCE] = work.frees_space or work.disarms_corrupt
         if work.repairs and not work.forecast:
             is_serving = self.survey.replicas[work.kept[0]].is_serving and not work.stops_all

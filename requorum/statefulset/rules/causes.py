@@ -179,7 +179,7 @@ def _explain_probe(survey: Survey, replica: Replica, pod: Pod) -> Problem:
     )
     alarm = find_logged_alarm(replica)
     if alarm == NOSPACE:
-        cause = "The quota is full, and etcd reports itself as unhealthy because of the NOSPACE alarm."
+        cause = "etcd reports itself as unhealthy because of the NOSPACE alarm, which a full quota has raised."
         return Problem("alarm-nospace", replica.name, f"{cause} {summary}", advise_plan())
     if alarm == CORRUPT:
         cause = "etcd reports itself as unhealthy because of the CORRUPT alarm."

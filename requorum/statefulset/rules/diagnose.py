@@ -280,7 +280,8 @@ def find_faults(survey: Survey) -> list[Problem]:
             cause = Problem("repair-needed", replica.name, summary, advise_plan())
         problems.append(cause or replace(explain_failure(survey, replica), remedy=advise_plan()))
     if survey.has_alarm(NOSPACE):
-        problems.append(Problem("alarm-nospace", "", "The quota is full, so etcd refuses writes.", advise_plan()))
+        summary = "A full quota has raised the NOSPACE alarm. etcd refuses writes until it is disarmed."
+        problems.append(Problem("alarm-nospace", "", summary, advise_plan()))
     if survey.has_alarm(CORRUPT):
         problems.append(
             Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so etcd refuses writes.", advise_plan())

@@ -122,7 +122,7 @@ def is_waiting_needlessly(survey: Survey, replica: Replica) -> bool:
 
 def describe_fatal_alarm(survey: Survey, alarm: str) -> str:
     effect = "keeps stopping" if any(map(is_killed_by_probe, survey.replicas.values())) else "would stop"
-    cause = "The quota is full. " if alarm == NOSPACE else ""
+    cause = "A full quota has raised an alarm. " if alarm == NOSPACE else ""
     return (
         f"{cause}The {alarm} alarm makes a probe fail, so the kubelet {effect} etcd. "
         "The alarm is therefore cleared while the members are stopped."

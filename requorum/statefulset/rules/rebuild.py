@@ -154,8 +154,10 @@ def _plan_space(survey: Survey, inputs: RebuildInput, first: Replica, snapshot_s
 def _is_quota_reached(inputs: RebuildInput, first: Replica, snapshot_size: int) -> bool:
     if is_full(snapshot_size, first.settings, had_alarm=NOSPACE in find_newest_alarms(inputs.sources)):
         return True
-    # A large write raises the alarm well below the quota.
-    return inputs.fatal_alarm == NOSPACE and not inputs.request
+    if inputs.fatal_alarm != NOSPACE or inputs.request:
+        return False
+    # A member's file has filled the quota, unless that has been raised since. The snapshot can be smaller.
+    return any(is_full(volume.size, first.settings, had_alarm=True) for volume in inputs.sources.values())
 
 
 def _choose_members(survey: Survey, inputs: RebuildInput, mounted: list[str]) -> Sequence[str]:

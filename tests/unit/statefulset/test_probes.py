@@ -65,7 +65,8 @@ def test_the_quota_is_repaired_while_the_members_are_stopped(cluster):
     assert work.stops_all
     assert work.compacts_snapshot
     assert not work.frees_space
-    assert work_of(diagnose(cluster, volumes_with("NOSPACE"))).compacts_snapshot
+    assert work_of(diagnose(cluster, volumes_with("NOSPACE", size=2 << 30))).compacts_snapshot
+    assert not work_of(diagnose(cluster, volumes_with("NOSPACE"))).compacts_snapshot, "the quota was raised"
     problem = refusal(diagnose(cluster, volumes_with("NOSPACE", live_size=2 << 30), predicted=FULL), "quota-full")
     assert problem.remedy.startswith("Set `quota-backend-bytes`")
 
