@@ -35,6 +35,12 @@ def resumed_survivor(roles: Roles) -> set[str]:
     return {found.survivor} if found.verdict is Verdict.UNFINISHED and found.down and not found.to_start else set()
 
 
+@role
+def without_member(roles: Roles) -> set[str]:
+    """Select the hosts that are declared lost and respond over SSH, but on which no member could be identified."""
+    return set(roles.without_member)
+
+
 @step(11, "Fence the removed member", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
 def test_fence_stale_member(host: Host) -> None:
     """A removed member that cannot reach the survivor may form the old quorum with other removed members."""
@@ -63,6 +69,15 @@ def test_fence_emptied(host: Host, cluster: Cluster) -> None:
     with postcondition("the fence is on disk, so it outlasts a reboot"):
         fence = host.file(host.facts.unit.runtime.fence)
         assert fence.is_file, f"{fence.path} is missing."
+
+
+@step(30.15, "Stop the host that cannot be fenced", on=without_member, when=ACTS, stage="3 remove members")
+def test_stop_without_fence(host: Host) -> None:
+    """The host is declared lost, but it is up, and its launcher could start an etcd without data."""
+    with action("run the stop command, if one is known") as executor:
+        executor.apply(operations.without_member.stop(host.without_member))
+    with postcondition("no etcd is running"):
+        assert host.is_free_of_etcd(), "etcd is running, although the host is declared lost. Stop it, then rerun."
 
 
 @step(44.2, "Remove any learners after an interruption", on=resumed_survivor, when=FROM_SURVIVOR)

@@ -1,7 +1,18 @@
 """The modules of operations that steps use, wherever their subject keeps them."""
 
 from requorum import _compat
-from requorum.operations import addresses, backup, etcd, fence, image_tools, manual_force, marker, membership, pod_log
+from requorum.operations import (
+    addresses,
+    backup,
+    etcd,
+    fence,
+    image_tools,
+    manual_force,
+    marker,
+    membership,
+    pod_log,
+    without_member,
+)
 from requorum.procedures.bump import operations as bump
 from requorum.procedures.certificates import operations as certificates
 from requorum.procedures.quota import operations as space

@@ -15,6 +15,7 @@ from requorum.facts.containers import manifest
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import certificate_requests
 from requorum.facts.state.api import Member
+from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -30,6 +31,10 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
     """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
     if not isinstance(facts, UnreachableHost):
         return []
+    if isinstance(facts, HostWithoutMember):
+        summary = f"The host is declared lost, and is not fenced. It {NO_MEMBER}: {facts.reason.rstrip('.')}."
+        remedy = f"{facts.advice}\nThen run `{invocation.command('recovery')}` to make it a member again."
+        return [Problem("check-host-lost", facts.name, summary, remedy)]
     failure = "The login fails" if facts.alive else "The host is unreachable over SSH"
     if facts.accepts_login:
         failure = "Requorum cannot run commands on the host"

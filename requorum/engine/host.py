@@ -8,6 +8,8 @@ from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.without_member import HostWithoutMember
 from requorum.remote import CONTROL_NODE_LABEL, LocalRunner
 from requorum.remote.testinfra import Service, TestinfraHost
 
@@ -90,6 +92,19 @@ class Host(TestinfraHost):
         if not isinstance(facts, HostFacts):
             raise MissingFactError(self.name, "the facts of a host", "a host that was unreachable during the survey")
         return facts
+
+    @property
+    def without_member(self) -> HostWithoutMember:
+        """What the survey found on a host whose member it could not identify. Raises MissingFactError for any other."""
+        facts = self._run.survey.get(self.name)
+        if not isinstance(facts, HostWithoutMember):
+            raise MissingFactError(self.name, "a host without an identified member", "another kind of host")
+        return facts
+
+    def is_free_of_etcd(self) -> bool:
+        """Return whether no etcd process is running. Unlike `etcd`, this needs no facts. Raises RemoteError."""
+        script = f"{IS_RUNNING}etcd_lives || echo none"
+        return self._run.remotes[self.name].run(script, seconds=30).stdout.strip() == "none"
 
     @property
     def etcd_service(self) -> Service | _Manifest | _Supervised:

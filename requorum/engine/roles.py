@@ -180,6 +180,8 @@ class Roles:
     """The certificates that have to be issued."""
     approved_steps: Collection[str] = ()
     """See `Run.approved_steps`."""
+    without_member: Collection[str] = ()
+    """The hosts that are declared lost and respond over SSH, but on which no member could be identified."""
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""

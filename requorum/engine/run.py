@@ -33,6 +33,7 @@ from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Sur
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
+from requorum.facts.without_member import hosts_without_member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.problems import Problem
@@ -322,8 +323,10 @@ class Run(BaseRun):
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
         roles = self._roles  # Every step asks, so they are kept for as long as what they follow from is the same.
         basis = (self.inventory, self.current_diagnosis, self.reached, self.all_reached)
-        if roles is None or basis != (roles.inventory, roles.diagnosis, roles.reached, roles.all_reached):
-            roles = self._roles = Roles(*basis, self.orders(), self.approved_steps)
+        without_member = hosts_without_member(self.survey)
+        is_current = roles is not None and roles.without_member == without_member
+        if not (roles and is_current) or basis != (roles.inventory, roles.diagnosis, roles.reached, roles.all_reached):
+            roles = self._roles = Roles(*basis, self.orders(), self.approved_steps, without_member)
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:

@@ -12,6 +12,7 @@ from requorum.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import Bump
+from requorum.facts.without_member import NO_MEMBER, hosts_without_member
 from requorum.procedures.base import Item
 from requorum.procedures.restart_order import Moment, can_spare_a_member
 
@@ -94,10 +95,11 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     if not to_fence:
         yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
     yield from about(
-        [name for name in run.inventory.host_names if name not in run.reached],
+        unreachable_hosts(run),
         "No SSH",
         "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
     )
+    yield from without_member(run)
     left_out = [name for name in diagnosis.missing if any(problem.host == name for problem in diagnosis.left_out)]
     yield from about(left_out, "Left out", "The cluster will serve without such a host until a later run lets it join.")
     yield from ((_REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)
@@ -105,6 +107,20 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
     yield from about(removed, "Remove", "These entries will be removed from the member list.")
     yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
+
+
+def unreachable_hosts(run: Run) -> list[str]:
+    responding = {*run.reached, *hosts_without_member(run.survey)}
+    return [name for name in run.inventory.host_names if name not in responding]
+
+
+def without_member(run: Run) -> list[Item]:
+    return about(
+        hosts_without_member(run.survey),
+        "Unfenced",
+        f"Such a host {NO_MEMBER}, and so cannot fence it. "
+        "Requorum will run its stop command if one is known, and verify that no etcd is running there.",
+    )
 
 
 def unreachable_client_hosts(run: Run) -> list[Item]:

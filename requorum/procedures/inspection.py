@@ -18,6 +18,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
+from requorum.facts.without_member import HostWithoutMember
 from requorum.problems import Evidence, Problem
 from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
@@ -101,7 +102,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     """Survey the hosts, apply the flags that their markers remember, and return notes on those.
 
     Raises ReprovisionedError for a blank host that is not declared lost. Only the other hosts' markers can tell, so
-    such a host counts as unreachable until they have been read.
+    such a host counts as lost until they have been read.
     """
     blank: dict[str, ReprovisionedError] = {}
     run.decide(run.request.decisions)
@@ -125,8 +126,18 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     )
     run.decide(recalled.decisions)
     if undeclared := [error for name, error in blank.items() if not run.inventory.host(name).lost]:
-        raise _with_outlook(run, undeclared)
+        is_question = any(error.is_question for error in undeclared)
+        raise _with_questions(undeclared) if is_question else _with_outlook(run, undeclared)
     return recalled.notes
+
+
+def _with_questions(errors: Sequence[ReprovisionedError]) -> ReprovisionedError:
+    """Return the first error, with what Requorum needs to know about each host. It recommends no flag instead."""
+    first, *others = errors
+    advice = [first.host_remedy]
+    for error in others:
+        advice += [f"{error.host}: {as_sentence(error.found)}", error.host_remedy]
+    return ReprovisionedError(first.host, expected=first.expected, found=first.found, advice=lines(*advice))
 
 
 def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> ReprovisionedError:
@@ -161,7 +172,8 @@ def record_survey(run: Run) -> None:
     """Journal the survey, the verdict, the earlier runs of the recovery, and the procedures' own records."""
     for name, facts in run.all_hosts.items():
         is_reached = not isinstance(facts, UnreachableHost)
-        run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), member_state(facts)))
+        is_without_member = isinstance(facts, HostWithoutMember)
+        run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), member_state(facts), is_without_member))
     record_verdict(run)
     if run.changes:
         for outline in outline_earlier_runs(run.folder, _continued(run)):

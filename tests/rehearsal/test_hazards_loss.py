@@ -145,7 +145,7 @@ def test_reprovisioned_host_declared_lost_does_not_block_the_recovery(lab3: Lab,
     stop(lab3, LOST)
     lab3.run("etcd-2", f"rm -rf /etc/etcd/etcd.conf {lab3.record.spec.data_dir}/*")
     done = run(lab3, inventory=declared_lost(lab3, ["etcd-2"], tmp_path / "inventory.yaml"))
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members", "etcd-2 is NOT FENCED"])
 
 
 @full

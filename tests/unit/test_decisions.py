@@ -23,13 +23,18 @@ from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts import marker
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, RepairWork, Restore, RestoredMember
+from requorum.facts.without_member import HostWithoutMember
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.plugin.hosts.outcome import describe_awaited
+from requorum.plugin.hosts.survey import members_table
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.procedures.outlook import look_ahead
+from requorum.procedures.registry import Procedures
 from requorum.procedures.repair import Repairable
 from requorum.remote import Remote
 from requorum.request import Request
+from runbook import test_stale_members
 from tests.unit.builders import (
     data,
     emptied,
@@ -58,13 +63,17 @@ ACCEPTED = Decisions(survivor=name(0), accept_loss=True)
 class FakeCluster:
     folder: Path
     patch: pytest.MonkeyPatch
+    are_settings_unknown: bool = False
 
     def examine(
         self, *hosts: Host, flags: Decisions = UNDECIDED, mode: Mode = "plan", blank: tuple[str, ...] = ()
     ) -> Run:
         def inspect(run: Run) -> None:
             if undeclared := [host for host in blank if host not in run.surveyor.lost]:
-                raise ReprovisionedError(undeclared[0], expected="etcd", found="no etcd", advice="Install it.")
+                error = ReprovisionedError(undeclared[0], expected="etcd", found="no etcd", advice="Install it.")
+                error.host_remedy = f"Give the settings of {error.host}."
+                error.is_question = self.are_settings_unknown
+                raise error
             run.survey = survey(*hosts)
 
         self.patch.setattr(Run, "inspect_hosts", inspect)
@@ -191,6 +200,29 @@ def test_a_reinstalled_host_is_asked_for_with_the_others_and_remembered(cluster:
     assert (resumed.acts, resumed.marker) == (True, first.marker)
     inspection.record_verdict(resumed)
     assert [e.record.decisions for e in resumed.journal.entries() if isinstance(e.record, VerdictGiven)] == [lost.flags]
+
+
+def test_lost_is_not_offered_in_place_of_a_question_about_settings(cluster: FakeCluster) -> None:
+    cluster.are_settings_unknown = True
+    with pytest.raises(ReprovisionedError) as raised:
+        cluster.examine(leaderless(0), unreachable(1), unreachable(2), blank=names(1, 2))
+    assert "--lost" not in str(raised.value)
+    assert all(f"Give the settings of {host}." in raised.value.advice for host in names(1, 2))
+
+
+def test_a_lost_host_that_responds_is_stopped_and_never_called_unreachable(cluster: FakeCluster) -> None:
+    up = [HostWithoutMember(host, "unknown settings", "Give them.", stop_command="stop-it") for host in names(1, 2)]
+    run = cluster.examine(leaderless(0), *up, blank=names(1, 2), flags=Decisions(lost=names(1, 2)))
+    assert run.acts
+    assert run.hosts(test_stale_members.without_member) == names(1, 2)
+    diagnosis = run.current_diagnosis
+    ending = "\n".join(describe_awaited(run, replace(diagnosis, joiners=()), diagnosis.missing))
+    assert ending.count("NOT FENCED") == 2
+    inspection.record_survey(run)
+    confirmation = [list(procedure.consequences()) for procedure in Procedures(run).active]
+    said = [ending, members_table(run), confirmation, [entry.record for entry in run.journal.entries()]]
+    assert "Unfenced" in str(confirmation)
+    assert "unreachable" not in str(said).lower()
 
 
 def test_a_host_that_came_back_is_not_lost_a_second_time(cluster: FakeCluster) -> None:

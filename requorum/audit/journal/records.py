@@ -76,6 +76,12 @@ class HostSurveyed:
     """Pairs of label and value, for display."""
     state: MemberState = "unknown"
     """The state of the host's member. It is unknown for a client-only host."""
+    is_without_member: bool = False
+    """It was not surveyed although it responds over SSH, because no member could be identified on it."""
+
+    @property
+    def responds(self) -> bool:
+        return self.reached or self.is_without_member
 
 
 @dataclass(frozen=True)

@@ -182,7 +182,10 @@ class _Writer:
         surveyed = next((s for s in report.hosts if s.record.host == host), None)
         reached = surveyed is None or surveyed.record.reached
         result.status = Status.PASSED if reached else Status.SKIPPED
-        result.statusDetails = None if reached else StatusDetails(message="The host is unreachable over SSH.")
+        if surveyed and surveyed.record.is_without_member:
+            result.statusDetails = StatusDetails(message="No etcd member could be identified on the host.")
+        elif not reached:
+            result.statusDetails = StatusDetails(message="The host is unreachable over SSH.")
         self.add_events(result, events)
         stop = milliseconds(surveyed.at if surveyed else report.began)
         result.start = min([stop, *(step.start for step in result.steps)])

@@ -205,7 +205,7 @@ def _states(report: Report) -> Iterator[StateChange]:
     for survey in report.hosts:
         if survey.record.host in members:
             yield StateChange(
-                survey.at, survey.record.host, survey.record.state if survey.record.reached else "unreachable"
+                survey.at, survey.record.host, survey.record.state if survey.record.responds else "unreachable"
             )
     if report.run and report.run.mode in ("recovery", "abort"):
         for step in _steps_by_host(report, with_verified=True):

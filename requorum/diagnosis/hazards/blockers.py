@@ -26,6 +26,7 @@ from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.state.v2_api import MANUAL_V2_ADVICE
+from requorum.facts.without_member import describe_absence
 from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
@@ -234,7 +235,7 @@ def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey) -> str
         if is_declared_lost(name, inventory, survey):
             return ""
         listeners = describe_listeners(addresses_of_host(name, inventory, survey), survey)
-        return f"It is unreachable ({facts.reason})." + (
+        return f"It {describe_absence(facts)} ({facts.reason})." + (
             f" Its etcd is still running: {listeners}" if listeners else ""
         )
     if facts.data is not None and facts.data.error and not inventory.host(name).lost:

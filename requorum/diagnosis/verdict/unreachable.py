@@ -12,6 +12,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import urls_of
 from requorum.facts.state.api import Member
+from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
 from requorum.inventory import Inventory, match_host_name
 from requorum.inventory.decisions import can_name_member
 from requorum.parsing.urls import THIS_MACHINE
@@ -167,6 +168,8 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
     failure = _describe_failure(facts)
     if is_listening(addresses, survey):
         fix_ssh = lines(f"Fix SSH. {as_sentence(facts.advice)}", "Or power the host off.")
+        if isinstance(facts, HostWithoutMember):
+            fix_ssh = "Stop whatever listens there, or power the host off."
         summary = f"{failure} Its etcd is still running: {describe_listeners(addresses, survey)}"
         problem = Problem("host-still-running", facts.name, summary, fix_ssh)
         return with_login_advice(problem, facts) if facts.alive else problem
@@ -183,6 +186,8 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
 
 
 def _describe_failure(facts: UnreachableHost) -> str:
+    if isinstance(facts, HostWithoutMember):
+        return f"It {NO_MEMBER} ({facts.reason})."
     if facts.is_local:
         return f"Requorum runs on this host, but cannot inspect it ({facts.reason})."
     if not facts.alive:

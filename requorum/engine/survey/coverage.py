@@ -9,6 +9,7 @@ from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
+from requorum.facts.without_member import NO_MEMBER, hosts_without_member
 
 UNREACHABLE = "the host is unreachable"
 
@@ -40,6 +41,7 @@ def unreadable_hosts(run: Run, role: str) -> dict[str, str]:
         meant = [survivor] if survivor in enabled else enabled[:1]
         reason = "the member through which Requorum compares them does not serve the v2 API"
     reasons |= {name: reason if name in run.all_reached else UNREACHABLE for name in meant}
+    reasons |= {name: f"the host {NO_MEMBER}" for name in hosts_without_member(run.survey) if name in meant}
     return {name: why for name, why in reasons.items() if name not in present}
 
 

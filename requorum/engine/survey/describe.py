@@ -14,9 +14,12 @@ from requorum.etcd.config.observed import ObservedSource, launcher_of
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import started_hosts
+from requorum.facts.without_member import HostWithoutMember
 
 
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:
+    if isinstance(facts, HostWithoutMember):
+        return (("etcd", f"no member identified: {facts.reason}"), ("next", facts.advice))
     if isinstance(facts, UnreachableHost):
         return (("unreachable", facts.reason), ("next", facts.advice))
     shared = [client.summary for client in facts.clients.values()]
@@ -90,7 +93,7 @@ def _describe_v2(facts: HostFacts) -> str:
 
 
 def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
-    if isinstance(facts, UnreachableHost):
+    if isinstance(facts, UnreachableHost) and not isinstance(facts, HostWithoutMember):
         return "unreachable"
     if not isinstance(facts, HostFacts):
         return "unknown"

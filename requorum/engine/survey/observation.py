@@ -235,7 +235,8 @@ def _complete(
         if known.get("config-file") and not known.is_whole:
             reason = f"etcd's configuration file, {known.get('config-file')}, is missing or is not valid YAML."
         has_traces = sources.found.processes or sources.found.data or has_definition or known.shows("data-dir")
-        raise DiscoveryError(_ask_for(host, suggestions, reason), is_blank=not has_traces)
+        problem = _ask_for(host, suggestions, reason)
+        raise DiscoveryError(problem, is_blank=not has_traces, stop_command=sources.launcher.stop)
     return known
 
 

@@ -52,6 +52,7 @@ from requorum.facts.state import api as members
 from requorum.facts.state import ending, service_log, v2_api
 from requorum.facts.state.database import read_database
 from requorum.facts.state.ending import Ending
+from requorum.facts.without_member import HostWithoutMember
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import THIS_MACHINE, host_of
@@ -92,6 +93,11 @@ class UndiscoveredError(UnexpectedOutputError):
 
 class ReprovisionedError(UndiscoveredError):
     """A host has neither an etcd configuration nor etcd data."""
+
+    stop_command = ""
+    """See `DiscoveryError.stop_command`."""
+    is_question = False
+    """It has a launcher, and Requorum asks for etcd's settings. `--lost` works, but is no answer to that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +141,7 @@ class Surveyor:
     backup_directory: str
     platforms: Sequence[Platform[Any]] = ()
     lost: frozenset[str] = frozenset()
-    """The hosts that are declared lost. If one was reprovisioned, it counts as unreachable."""
+    """The hosts that are declared lost. If one was reprovisioned, it is a `HostWithoutMember`."""
     leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
     """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
     hints: Mapping[str, Hints] = field(default_factory=dict)
@@ -365,7 +371,7 @@ class Surveyor:
         except ReprovisionedError as error:
             if name not in self.lost:
                 raise
-            return as_unreachable(name, error, alive=False)
+            return HostWithoutMember(name, error.found, error.host_remedy, stop_command=error.stop_command)
 
     def _after_settling(
         self, found: Mapping[str, HostFacts | UnreachableHost]
@@ -558,9 +564,8 @@ def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | Unreachable
         return as_unreachable(name, error)
 
 
-def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) -> UnreachableHost:
-    if alive is None:
-        alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
+def as_unreachable(name: str, error: RemoteError) -> UnreachableHost:
+    alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
     accepts_login = isinstance(error, (NoSessionError, LoginShellError))
     return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
 
@@ -667,6 +672,9 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
     found = f"{problem.summary.removesuffix('.')} ({problem.code})"
     converted = kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
     converted.host_remedy = error.host_remedy
+    if isinstance(converted, ReprovisionedError):
+        converted.stop_command = error.stop_command
+        converted.is_question = problem.code == "settings-unknown"
     return converted
 
 

@@ -14,13 +14,17 @@ _SUPERVISOR = re.compile(r"supervisor|runit|runsvdir|daemontools|s6|pm2|circus")
 
 
 class DiscoveryError(Exception):
-    def __init__(self, problem: Problem, *, is_blank: bool = False, host_remedy: str = "") -> None:
+    def __init__(
+        self, problem: Problem, *, is_blank: bool = False, host_remedy: str = "", stop_command: str = ""
+    ) -> None:
         super().__init__(str(problem))
         self.problem = problem
         self.host_remedy = host_remedy or problem.remedy
         """The remedy without the options of a recovery, which `init` does not have."""
         self.is_blank = is_blank
         """The host has no configured etcd, no etcd process, and no data in the usual places."""
+        self.stop_command = stop_command
+        """The command that stops the launcher, if only etcd's settings are unknown."""
 
 
 class UnreadFileError(Exception):

@@ -444,7 +444,7 @@ def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
     if isinstance(error, MissingFileError):
         if error.path not in found.files:
             raise UnreadFileError(error.path)
-        raise _unconfigured(host, found, f"{name} needs {error.path}, which does not exist.")
+        raise _unconfigured(host, found, f"{name} needs {error.path}, which does not exist.", name)
     if conf is None:
         remedy = f"This shows the unit:\n  systemctl cat {name}\nIf another unit runs the member: {_SET_UNIT}"
         summary = f"The settings of {name} cannot be determined: {str(error).removesuffix('.')}."
@@ -453,7 +453,8 @@ def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
     if absent and not any(map(conf.get, _MEMBER_SETTINGS)):
         if unread := next((path for path in absent if path not in found.files), ""):
             raise UnreadFileError(unread)
-        raise _unconfigured(host, found, f"{name} reads its settings from {' or '.join(absent)}, which does not exist.")
+        summary = f"{name} reads its settings from {' or '.join(absent)}, which does not exist."
+        raise _unconfigured(host, found, summary, name)
     return conf
 
 
@@ -475,7 +476,8 @@ def _usual_file(host: str, found: Discovered, unit: str) -> Deployment:
             return Deployment(unit, source, source.parse(found.files.texts))
         return Deployment(unit, source)
     if found.kind != "service":
-        raise _unconfigured(host, found, f"etcd reads its settings from {env_file.PATH}, which does not exist.")
+        summary = f"etcd reads its settings from {env_file.PATH}, which does not exist."
+        raise _unconfigured(host, found, summary, unit if found.kind == "container" else "")
     raise _without_unit(host, found)
 
 
@@ -485,7 +487,8 @@ def _require_readable(host: str, found: Discovered, paths: Sequence[str]) -> Non
             raise unreadable_file(host, path, reason)
 
 
-def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
+def _unconfigured(host: str, found: Discovered, summary: str, unit: str) -> DiscoveryError:
+    """Return the error for a missing file of settings. `unit` is etcd's own, if it has one."""
     if found.processes:
         pid = min(found.processes)
         summary += f" etcd is still running as process {pid}."
@@ -498,7 +501,9 @@ def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
     else:
         remedy = _IF_REPROVISIONED
     is_blank = not (found.processes or found.data)
-    return _as_error(Problem("config-missing", host, summary, remedy), _OR_LOST, is_blank=is_blank)
+    error = _as_error(Problem("config-missing", host, summary, remedy), _OR_LOST, is_blank=is_blank)
+    error.stop_command = f"systemctl stop {shlex.quote(unit)}" if unit else ""
+    return error
 
 
 def _as_error(problem: Problem, *without_host: str, is_blank: bool) -> DiscoveryError:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.run import Run
 from requorum.facts.host import UnreachableHost
+from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.layout import sentence
 from requorum.procedures.registry import Procedures
@@ -35,7 +36,14 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
     lines += ["Then run the same command again."] if reasons else []
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
-        if isinstance(host, UnreachableHost) and host.alive:
+        if isinstance(host, HostWithoutMember):
+            lines += [
+                f"{short_names([name], run)} is NOT FENCED. It {NO_MEMBER}: {sentence(host.reason)}",
+                "Keep etcd from starting there, also at boot, because it could bootstrap an empty cluster.",
+                host.advice,
+                "Then run the same command again, so that the host joins.",
+            ]
+        elif isinstance(host, UnreachableHost) and host.alive:
             who = f"The jump host of {short_names([name], run)}" if host.jump else short_names([name], run)
             lines.append(f"{who} responds, but the host could not be inspected: {sentence(host.reason)}")
             lines += [sentence(host.advice), "Then run the same command again."]

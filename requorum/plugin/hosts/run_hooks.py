@@ -12,6 +12,7 @@ from requorum.engine.background import Background
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_commands
+from requorum.facts.without_member import hosts_without_member
 from requorum.plugin.hosts import outcome, steps, survey
 from requorum.plugin.hosts.fetching import finish_fetching
 from requorum.plugin.output.screen import Write
@@ -72,7 +73,8 @@ class HostRunHooks(RunHooks):
         unreachable = [name for name in self._run.inventory.all_names if name not in self._run.all_reached]
         if not unreachable:
             return ""
-        return f"\nUnreachable, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
+        reason = "Not surveyed" if hosts_without_member(self._run.survey) else "Unreachable"
+        return f"\n{reason}, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
 
     def describe_dangers(self, final: Diagnosis) -> list[str]:
         return outcome.describe_unfenced(self._run, final)

@@ -6,6 +6,7 @@ import pytest
 
 from requorum.engine.host import Host
 from requorum.facts.host import UnreachableHost
+from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
 from requorum.plugin.state import run_of
 from requorum.plugin.steps.step import skip
 
@@ -18,7 +19,10 @@ HOST_PARAMETER = "requorum_host"
 def requorum_host(request: pytest.FixtureRequest) -> str:
     """The name of the test's host. The test is skipped if the survey did not reach it."""
     name = str(request.param)
-    if isinstance(surveyed := run_of(request.config).all_hosts.get(name), UnreachableHost):
+    surveyed = run_of(request.config).all_hosts.get(name)
+    if isinstance(surveyed, HostWithoutMember):
+        skip(f"{name} {NO_MEMBER}: {surveyed.reason}")
+    if isinstance(surveyed, UnreachableHost):
         skip(f"{name} is unreachable{'' if surveyed.is_local else ' over SSH'}: {surveyed.reason}")
     return name
 

@@ -41,6 +41,7 @@ from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, Restore, id_of, urls_of
 from requorum.facts.restore import started_hosts
+from requorum.facts.without_member import HostWithoutMember, describe_absence
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Evidence, Problem
@@ -56,7 +57,7 @@ def plan_rollback(
     markers = {facts.name: facts.marker for facts in reached if facts.marker}
     unreachable = [facts for facts in survey.values() if isinstance(facts, UnreachableHost)]
     # The reason is left out: it varies between surveys (timeout, no route), and this text is what the operator confirms.
-    left = [f"{host.name} is unreachable and was not inspected." for host in unreachable]
+    left = [_describe_uninspected(host) for host in unreachable]
     left += [line for facts in reached for line in (*_describe_remaining_fence(facts), *_describe_earlier_force(facts))]
     uninspected = _check_all_inspected(unreachable, inventory)
     if not markers:
@@ -180,6 +181,12 @@ def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inve
     return [_uninspected_problem(host) for host in unreachable if host.alive or not inventory.host(host.name).lost]
 
 
+def _describe_uninspected(host: UnreachableHost) -> str:
+    if isinstance(host, HostWithoutMember):
+        return f"{host.name} {describe_absence(host)}."
+    return f"{host.name} is unreachable and was not inspected."
+
+
 def _uninspected_problem(host: UnreachableHost) -> Problem:
     summary = f"The host is unreachable: {host.reason.rstrip('.')}. An unfinished recovery may have fenced it."
     problem = Problem("abort-host-unreachable", host.name, summary, evidence=Evidence.UNREACHABLE_HOST)
@@ -226,7 +233,9 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         return _check_restore_not_started(marker, marker.restore, survey)
     survivor = survey.get(marker.survivor)
     if not isinstance(survivor, HostFacts):
-        state = f"is unreachable: {survivor.reason.rstrip('.')}" if survivor else "is not in the inventory"
+        state = (
+            f"{describe_absence(survivor)}: {survivor.reason.rstrip('.')}" if survivor else "is not in the inventory"
+        )
         summary = f"The survivor {state}. Whether a new cluster was forced on it is unknown."
         remedy = f"Bring up {marker.survivor}, then abort again."
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]

@@ -345,8 +345,9 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
     if bump := run.bump:
         yield consequences.REVISION, consequences.bump_notice(bump)
     yield from run.current_diagnosis.plan(PatroniPlan).notices
-    away = [name for name in run.inventory.host_names if name not in run.reached]
+    away = consequences.unreachable_hosts(run)
     yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")
+    yield from consequences.without_member(run)
     fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]
     yield from consequences.about(fenced, "Fence", consequences.FENCE_NOTICE)
 

@@ -18,6 +18,7 @@ from requorum.engine.survey.surveyor import Surveyor, foreign_urls
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import FactName, HostFacts, UnreachableHost
+from requorum.facts.without_member import HostWithoutMember
 from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError, UnexpectedOutputError
 from requorum.remote.result import as_text
 from tests.unit.builders import (
@@ -166,12 +167,12 @@ class Reprovisioned:
         return dict.fromkeys(commands, Output(0, found, ""))
 
 
-def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
+def test_reprovisioned_host_counts_as_lost_if_declared_lost() -> None:
     """It responds over SSH, but knows nothing about the cluster, and must not block the run."""
     remotes, lost = {name(2): Reprovisioned()}, frozenset({name(2)})
     found = Surveyor(remotes, "/backup", lost=lost).all()[name(2)]  # type: ignore[arg-type]
-    assert isinstance(found, UnreachableHost)
-    assert not found.alive
+    assert isinstance(found, HostWithoutMember)
+    assert (found.alive, found.stop_command) == (False, "systemctl stop etcd.service")
     assert f"{CONF}, which does not exist" in found.reason
     with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or name it with `--lost`"):
         Surveyor(remotes, "/backup").all()  # type: ignore[arg-type]

@@ -1,0 +1,12 @@
+"""Stop a host that cannot be fenced, because Requorum cannot identify its member."""
+
+from __future__ import annotations
+
+from requorum.changes import Change
+from requorum.changes.without_member import RunStopCommand
+from requorum.facts.without_member import HostWithoutMember
+
+
+def stop(host: HostWithoutMember) -> list[Change]:
+    """Run the host's stop command, if one is known."""
+    return [RunStopCommand(host.name, host.stop_command)] if host.stop_command else []

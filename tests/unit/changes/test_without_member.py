@@ -1,0 +1,13 @@
+"""The stop command of a host whose member is unknown."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from requorum.changes.without_member import RunStopCommand
+from tests.unit.local_shell import LocalShell
+
+
+def test_the_command_runs_although_etcd_is_down_and_may_fail(tmp_path: Path) -> None:
+    assert RunStopCommand("h", f"touch {tmp_path}/stopped; false").do(LocalShell(alone=True))
+    assert (tmp_path / "stopped").exists()
