@@ -182,13 +182,17 @@ class LauncherScripts:
         return self._test({test: test[1] for test in tests})
 
     def _test_in_container(self, tests: Collection[FileTest]) -> dict[FileTest, bool]:
-        """A file outside the volumes is known only if it has content."""
-        mounts = self._container.created.mounts if self._container else ()
-        paths = {test: host_path(test[1], mounts) for test in tests}
+        """Outside the volumes, only the existence of a file can be asked for."""
+        container = self._container
+        if container is None:
+            return {}
+        paths = {test: host_path(test[1], container.created.mounts) for test in tests}
         results = self._test({test: path for test, path in paths.items() if path})
         for test, path in paths.items():
-            if not path and test[0] != "-d" and self._read_in_container(test[1]):
-                results[test] = True
+            if not path and test[0] in ("-f", "-e"):
+                answers = self._ask(shlex.join(["ask_container_has", self._engine, container.id, test[1]]))
+                if "exists" in answers:
+                    results[test] = answers["exists"] == "yes"
         return results
 
     def _test(self, paths: Mapping[FileTest, str]) -> dict[FileTest, bool]:

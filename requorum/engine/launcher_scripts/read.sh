@@ -20,6 +20,16 @@ ask_container_file() {
     answer text "$(timeout -k 1 10 "$1" cp "${follow[@]}" "$2:$3" - | tar -xO | only_text)"
 }
 
+# The same arguments. Nothing is answered if the engine fails for another reason than a missing file.
+ask_container_has() {
+    local error
+    if error=$(timeout -k 1 10 "$1" cp "$2:$3" - 2>&1 > /dev/null); then
+        answer exists yes
+    elif [[ ${error,,} =~ 'could not find the file'|'no such file'|'no such container:path' ]]; then
+        answer exists no
+    fi
+}
+
 ask_container() {
     [ "$1" != docker ] || docker_is_up || return 0
     answer container "$(timeout -k 1 10 "$1" container inspect -f '{{json .}}' "$2" | base64 -w0)"

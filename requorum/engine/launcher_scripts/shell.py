@@ -356,7 +356,7 @@ class Shell:
             return FROM_DATA
         if path[0] in (UNKNOWN, UNSET) and not re.search("/member(/|$)", path):
             return ""
-        return re.sub(f"[{UNKNOWN}{UNSET}{FROM_DATA}]", "*", path)
+        return re.sub(f"[{UNKNOWN}{UNSET}{FROM_DATA}]|{{.*}}", "*", path)
 
     def _test(self, words: list[str]) -> Truth:
         for operators, decisive in ((("||", "-o"), True), (("&&", "-a"), False)):

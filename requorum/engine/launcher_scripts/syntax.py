@@ -225,8 +225,12 @@ class _Parser:
             elif self._next.kind == "word":
                 redirections.append(self._take())
         if words and self._next.text == "(":
-            if not words[-1].endswith("="):
+            if len(words) == 1 and not words[0].endswith("="):
                 return self._function(words[0])
             self._take()
-            words[-1] += "\\ ".join(self._take_until(")"))  # An array is kept as one value.
+            items = self._take_until(")")
+            if words[-1].endswith("="):  # An array is kept as one value.
+                words[-1] += "\\ ".join(items)
+            else:  # An extended glob, such as `!(member)`, may match anything.
+                words[-1] = words[-1][:-1] + "*"
         return Simple(tuple(words), tuple(redirections), line)

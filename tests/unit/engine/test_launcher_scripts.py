@@ -27,6 +27,8 @@ DELETING = {
     "listing": "cd $DATA; for f in $(ls -A); do [[ $f == member || $f == x ]] || rm -rf $f; done; etcd",
     "read": 'while read -r f; do rm -f "$f"; done < <(find $DATA -maxdepth 1 -type f); etcd',
     "without a member": "if [ ! -d $DATA/member/none ]; then rm -rf $DATA/*; fi; etcd",
+    "extended glob": "shopt -s extglob\nrm -rf $DATA/!(member)\netcd",
+    "braces": "etcd || rm -rf $DATA/member/{snap,wal}",
     "moved": "etcd || mv $DATA $DATA.broken",
     "marker removed": "for i in 1 2; do [ -f $DATA/here ] || rm -rf $DATA/*; etcd || rm $DATA/here; done",
     "request made": "for i in 1 2; do [ -f $DATA/wipe ] && rm -rf $DATA/*; etcd || touch $DATA/wipe; done",
@@ -116,7 +118,7 @@ def test_a_command_in_the_configuration_of_supervisord_is_followed(tmp_path: Pat
 
 @pytest.mark.parametrize(("entrypoint", "is_direct"), [("/usr/local/bin/etcd", True), ("/start.sh", False)])
 def test_the_entry_script_of_a_container_is_followed(tmp_path: Path, entrypoint: str, is_direct: bool) -> None:
-    host = Host(tmp_path, GUARDED["chain"])
+    host = Host(tmp_path, f"[ -f /library ] && [ ! -f /wipe ] || rm -rf $DATA\n{GUARDED['chain']}")
     inspected = {
         "Id": "1",
         "Name": "/etcd",
