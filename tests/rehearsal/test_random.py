@@ -11,7 +11,7 @@ from lab import Lab, Spec, state
 from lab.drawn.run import rehearse_seeds
 
 
-@pytest.mark.parametrize(("seed", "outcome"), [(18, "ended with two commands"), (39, "named the outside cause")])
+@pytest.mark.parametrize(("seed", "outcome"), [(43, "ended with two commands"), (39, "named the outside cause")])
 def test_a_drawn_outage_ends(seed: int, outcome: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
     others: dict[Spec, Lab] = request.getfixturevalue("_built")
     for lab in others.values():  # as `labs` does, to free their inotify instances and CPU time

@@ -77,10 +77,8 @@ class SalvageProcedure(RestoreProcedure):
         if loss and not asked.to_revision:
             overtaken = tuple(dict.fromkeys(one.opposite_loss for one in ordinary().excess if one.opposite_loss))
             # The loss already names the members that serve.
-            others = [
-                name for name in apart if name in ordinary().other_cluster or not run.reached[name].api.is_healthy
-            ]
-            loss = replace(loss, left_out=tuple(others), given_up=overtaken)
+            serving = {name for name in apart if run.reached[name].api.is_healthy} - set(ordinary().other_cluster)
+            loss = replace(loss, left_out=tuple(name for name in apart if name not in serving), given_up=overtaken)
         return replace(found, possible_loss=loss)
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> Diagnosis | None:
