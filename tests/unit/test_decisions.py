@@ -168,7 +168,7 @@ def test_the_command_keeps_other_options_and_replaces_contradicted_flags() -> No
 
 
 def test_one_refusal_has_every_decision_and_its_command_continues(cluster: FakeCluster) -> None:
-    hosts = (BEHIND, stopped(1, data(1, FIVE, stale=True)), *map(unreachable, (2, 3, 4)))
+    hosts = (BEHIND, stopped(1, data(1, FIVE, revision=45, stale=True)), *map(unreachable, (2, 3, 4)))
     run, needed = cluster.examine(*hosts), ACCEPTED | Decisions(lost=names(2, 3, 4))
     assert codes(run) == [*["host-not-declared-lost"] * 3, "survivor-behind"]
     assert run.current_diagnosis.advice[-1].endswith(f"decisions, run:\n  requorum plan -i prod.yaml {needed}")

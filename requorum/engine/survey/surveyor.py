@@ -435,12 +435,14 @@ class Surveyor:
         """Add the revision of a database that has no WAL. A damaged one counts as empty: nothing can be recovered from it."""
         for _ in range(2):
             try:
-                revision = read_database(self.remotes[facts.name], facts.conf.snap_dir, read_db()).revision
+                db = read_database(self.remotes[facts.name], facts.conf.snap_dir, read_db())
             except DataError:  # etcd may have written to it during the read
                 continue
             except RemoteError as error:
                 return replace(facts, data=unreadable(str(error), unread=True))
-            return replace(facts, db_only_revision=revision if revision > 1 else 0)
+            if db.revision <= 1:
+                return facts
+            return replace(facts, db_only_revision=db.revision, db_only_index=db.consistent_index or 0)
         return facts
 
     def leader_lost(self, facts: HostFacts) -> float | None:
