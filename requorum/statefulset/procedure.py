@@ -100,8 +100,11 @@ class Recovery(Description[StatefulSetRun]):
         if work.lost:
             left_out = f"{', '.join(work.lost)}."
             readable = [name for name, volume in self.run.volumes.items() if not volume.obstacle]
+            stuck = [name for name, replica in survey.replicas.items() if replica.pod and replica.pod.is_stuck]
             if waiting := [
-                name for name in work.lost if name in readable and name not in self.run.inventory.decisions.lost
+                name
+                for name in work.lost
+                if name in readable and name not in (*stuck, *self.run.inventory.decisions.lost)
             ]:
                 left_out += f" The StatefulSet could run {', '.join(waiting)} only together with a lost pod."
             yield "Left out", left_out

@@ -51,6 +51,9 @@ def examine_members(
     failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
     causes = [find_pod_cause(survey, replica) for replica in failed]
     lost_volumes = _read_stuck_pods(survey, list(filter(None, causes)), decisions, inspector)
+    if decisions.survivor in lost_volumes and _is_unschedulable(survey.replicas[decisions.survivor]):
+        # `--lost` cannot name the survivor. Its data is kept, and the cluster is recovered without its pod.
+        decisions = replace(decisions, lost=(*decisions.lost, decisions.survivor))
     lost += _require_no_causes(survey, list(filter(None, causes)), decisions, readable=lost_volumes)
     left_out = _find_left_out_by_rebuild(survey, replicas, decisions)
     refuse_if(check_dns(survey), may_pass=True)
@@ -85,7 +88,7 @@ def _read_stuck_pods(
     """
     stuck = []
     for cause in causes:
-        may_be_lost = cause.host in decisions.lost or _may_give_up(survey, causes)
+        may_be_lost = cause.host in (*decisions.lost, decisions.survivor) or _may_give_up(survey, causes)
         if cause.code == "volume-not-mounted" and may_be_lost and cause.host not in survey.fenced:
             stuck.append(survey.replicas[cause.host])
     volumes = inspector.volumes(stuck)
@@ -97,12 +100,16 @@ def _read_stuck_pods(
     return {name: volume for name, volume in volumes.items() if volume.listing}
 
 
+def _is_unschedulable(replica: Replica) -> bool:
+    return replica.pod is not None and replica.pod.is_stuck and not replica.pod.node
+
+
 def _find_left_out_by_rebuild(survey: Survey, replicas: Sequence[Replica], decisions: Decisions) -> list[str]:
     """Return the lost pods whose data an interrupted rebuild uses. They no longer have a pod that shows a fault."""
     rebuild = survey.rebuild
     if rebuild is None:
         return []
-    left_out = set(rebuild.fetched).difference(rebuild.pods).intersection(decisions.lost)
+    left_out = set(rebuild.fetched).difference(rebuild.pods).intersection((*decisions.lost, decisions.survivor))
     return [replica.name for replica in replicas if replica.name in left_out]
 
 

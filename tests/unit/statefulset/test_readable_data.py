@@ -75,6 +75,16 @@ def test_a_quorum_does_not_displace_the_volume_of_a_lost_pod():
     assert "1 key that only etcd-2 has" in diagnosis.loss
 
 
+def test_the_advised_command_keeps_the_data_of_a_lost_pod_that_has_no_node():
+    unscheduled = pod(2)
+    del unscheduled.manifest["spec"]["nodeName"]
+    unscheduled.manifest["status"] = {"conditions": [{"type": "PodScheduled", "status": "False"}]}
+    cluster = survey(serving(0), serving(1), absent(2, pod=unscheduled))
+    advised = LOST | refusal(diagnose(cluster, {2: AHEAD}, LOST), "split-history").decisions
+    work = work_of(diagnose(cluster, {2: AHEAD}, advised))
+    assert work.rebuild.sources == work.lost == ("etcd-2",)
+
+
 @pytest.mark.parametrize("second", [volume(1), EMPTY], ids=["start", "rebuild"])
 def test_an_unread_volume_rules_out_no_loss(second):
     diagnosis = diagnose(survey(absent(0), absent(1), STUCK), {1: second, 2: UNMOUNTABLE}, LOST)
