@@ -158,7 +158,9 @@ def test_an_unreadable_manifest_stops_no_backup(
     monkeypatch.setattr(S3Client, "call", fake_failure)
     assert world.back_up("--to", str(s3_url), "--keep", "1") == 0
     assert f"{manifest} cannot be read: its key is disabled" in " ".join(capsys.readouterr().err.split())
-    assert owners(s3_url) == {*(s3_url / name for name in kept), open_backups(s3_url, "prod").backups()[0].location}
+    newest = open_backups(s3_url, "prod").backups()[0]
+    assert owners(s3_url) == {*(s3_url / name for name in kept), newest.location}
+    assert newest.manifest.uncompared == (tuple(kept) if count == 1 else ())
 
 
 def test_only_damage_is_reported_as_damage(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:

@@ -113,7 +113,7 @@ def take_backup(
                 continuity.accept_loss()
             elif accepted:
                 job.warnings.append(f"--accept-loss-of has no effect, because no loss of {accepted} is reported.")
-            manifest = _with_continuity(manifest, continuity, earlier)
+            manifest = _with_continuity(manifest, continuity, earlier, unread)
             manifest = replace(manifest, landmarks=read_landmarks(staging.directory / SNAPSHOT))
             outcome = Outcome(staging.publish(manifest), job.warnings, job.failures)
         outcome.losses = explain_loss(continuity, earlier, job.cluster, inventory, location)
@@ -136,12 +136,18 @@ def take_backup(
     return outcome
 
 
-def _with_continuity(manifest: Manifest, continuity: Continuity, earlier: Sequence[Backup]) -> Manifest:
+def _with_continuity(
+    manifest: Manifest, continuity: Continuity, earlier: Sequence[Backup], unread: Iterable[str]
+) -> Manifest:
+    uncompared = list(continuity.uncompared)
+    for name in unread:
+        if not earlier or name > earlier[0].name or name in earlier[0].manifest.uncompared:
+            uncompared.append(name)
     given_up = continuity.given_up.union(*(backup.manifest.given_up for backup in earlier))
     return replace(
         manifest,
         lacks=tuple(sorted(continuity.lacks)),
-        uncompared=continuity.uncompared,
+        uncompared=tuple(sorted(uncompared)),
         given_up=tuple(backup.name for backup in earlier if backup.name in given_up),
     )
 

@@ -35,6 +35,10 @@ from tests.unit.facts.samples import VERSIONS, Sample
 from tests.unit.local_shell import LocalShell, stand_in
 
 SAMPLE = Sample("3.4.23")
+COMPACTED_STORE = """case $* in
+  *--from-key\\ --rev=0*) echo '{"header":{"revision":99999}}'; exit ;;
+  *--from-key*) echo "required revision has been compacted" >&2; exit 1 ;;
+esac"""
 
 
 class FakeRemote(LocalShell):
@@ -72,7 +76,8 @@ class World:
         directory = self.root / facts.name
         directory.mkdir(exist_ok=True)
         (directory / "db").write_bytes(SAMPLE.snapshot() if snapshot is None else snapshot)
-        stand_in(directory, "etcdctl", f'[[ $* == *"snapshot save snapshot.db" ]] && cp {directory}/db snapshot.db')
+        saving = f'[[ $* == *"snapshot save snapshot.db" ]] && cp {directory}/db snapshot.db'
+        stand_in(directory, "etcdctl", f"{COMPACTED_STORE}\n{saving}")
 
     def survey(self, host: str) -> HostFacts:
         if host not in self.hosts:
