@@ -33,6 +33,8 @@ LOAD_BYTES_PER_SECOND = 5_000_000
 _LARGEST_ADVISED_QUOTA = 8 << 30
 _ROOM = 256 << 20
 """With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
+_LARGEST_REQUEST = 3 << 19
+"""The default of `max-request-bytes`."""
 _SMALLEST_SUGGESTION = 64 << 20
 _QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?([+-]?\d\w*)")
 
@@ -265,6 +267,11 @@ def is_out_of_space(facts: HostFacts) -> bool:
 def has_room(size: int, quota: int) -> bool:
     """Return whether a database of this size leaves enough of its quota for new writes."""
     return size <= quota - min(_ROOM, quota // 4)
+
+
+def can_keep_history(size: int, quota: int) -> bool:
+    """Return whether NOSPACE only has to be disarmed. Under a tiny quota, one large write raises it well below that."""
+    return has_room(size + _LARGEST_REQUEST, quota)
 
 
 def suggest_quota(size: int) -> int:

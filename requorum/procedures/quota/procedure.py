@@ -15,6 +15,7 @@ from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.capacity import (
     QUOTA,
+    can_keep_history,
     configured_quota,
     database_bytes,
     has_quota_flag,
@@ -311,7 +312,7 @@ def _possible_members(run: Run) -> list[HostFacts]:
 def _have_room(members: Collection[HostFacts]) -> bool:
     """Return whether the largest database leaves room under the smallest quota."""
     largest = max(map(database_bytes, members), default=0)
-    return all(has_room(largest, rules.effective_quota(facts)) for facts in members)
+    return all(can_keep_history(largest, rules.effective_quota(facts)) for facts in members)
 
 
 def _numbers(repair: Repair, prefix: str) -> dict[str, int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.preflight.capacity import has_room
+from requorum.diagnosis.preflight.capacity import can_keep_history, has_room
 from requorum.statefulset.facts.settings import Settings
 from requorum.statefulset.facts.survey import Survey
 
@@ -20,6 +20,12 @@ def is_full(size: int, settings: Settings, *, had_alarm: bool = False) -> bool:
     return not has_room(size, quota)
 
 
+def is_well_below_quota(size: int, settings: Settings) -> bool:
+    """Return whether a database is known to need no compaction before NOSPACE is disarmed."""
+    quota = find_quota(settings)
+    return quota is not None and can_keep_history(size, quota)
+
+
 def is_alarm_leftover(survey: Survey, size: int) -> bool:
     """Return whether NOSPACE has outlasted its cause, given the largest database. Only disarming it is then needed.
 
@@ -30,4 +36,4 @@ def is_alarm_leftover(survey: Survey, size: int) -> bool:
         settings.append(replica.settings)
         if replica.is_running:
             settings.append(survey.workload.settings(name, replica.pod))
-    return not any(is_full(size, member, had_alarm=True) for member in settings)
+    return all(is_well_below_quota(size, member) for member in settings)

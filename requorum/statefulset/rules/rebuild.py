@@ -33,7 +33,7 @@ from requorum.statefulset.rules.members import (
     check_strangers,
 )
 from requorum.statefulset.rules.probes import may_be_killed_for
-from requorum.statefulset.rules.quota import is_full
+from requorum.statefulset.rules.quota import is_full, is_well_below_quota
 from requorum.statefulset.rules.repair import check_live_size
 from requorum.statefulset.rules.traps import (
     check_scaling,
@@ -157,7 +157,7 @@ def _is_quota_reached(inputs: RebuildInput, first: Replica, snapshot_size: int) 
     if inputs.fatal_alarm != NOSPACE or inputs.request:
         return False
     # A member's file has filled the quota, unless that has been raised since. The snapshot can be smaller.
-    return any(is_full(volume.size, first.settings, had_alarm=True) for volume in inputs.sources.values())
+    return not all(is_well_below_quota(volume.size, first.settings) for volume in inputs.sources.values())
 
 
 def _choose_members(survey: Survey, inputs: RebuildInput, mounted: list[str]) -> Sequence[str]:

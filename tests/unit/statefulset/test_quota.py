@@ -22,3 +22,8 @@ def test_every_quota_must_be_known_to_have_room(running: object, template: objec
     replica = serving(0, old)
     replica = replace(replica, settings=new.settings(replica.name))
     assert is_alarm_leftover(survey(replica, of=new), 2 * GIB) == is_leftover
+
+
+def test_a_tiny_quota_must_have_room_for_a_large_write() -> None:
+    tiny = workload(args=[*ARGUMENTS, "--quota-backend-bytes=4000000"])
+    assert not is_alarm_leftover(survey(serving(0, tiny), of=tiny), 2_700_000)
