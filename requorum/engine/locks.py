@@ -10,8 +10,12 @@ from requorum.engine.base_run import BaseRun
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.marker import PATH, marker_test
+from requorum.facts.without_member import hosts_without_member
+from requorum.remote import RemoteError, harmless
 from requorum.remote import lock as hostlock
+from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
 from requorum.remote.control_lock import Lock, LockedError
+from requorum.remote.lock import HostLock
 from requorum.threads import read_each
 
 
@@ -29,7 +33,7 @@ def share_lock(run: BaseRun) -> None:
 def share_host_locks(run: Run) -> None:
     """Keep the locks that the controller has taken on the hosts, in a worker."""
     if run.acts:
-        _keep_locks(run, run.all_reached)
+        _keep_locks(run, [*run.all_reached, *hosts_without_member(run.survey)])
 
 
 def holders(run: Run, breaking: str = "") -> dict[str, list[str]]:
@@ -67,18 +71,37 @@ def refuse_if_locked(run: Run, breaking: str) -> None:
 
 
 def lock_all_hosts(run: Run) -> None:
-    """Lock every reached host, unless this run has done so. Raises LockedError or RemoteError."""
+    """Lock every host that responds, unless this run has done so. Raises LockedError or RemoteError."""
     if not run.has_all_locks:
         lock_hosts(run, run.all_reached)
+        _lock_hosts_without_member(run)
         run.has_all_locks = True
+
+
+def _lock_hosts_without_member(run: Run) -> None:
+    """Lock the hosts on which the run only stops a launcher. The survey has not read their locks."""
+
+    def read_lock(name: str) -> HostLock:
+        output = run.remotes[name].batch({"lock": harmless(hostlock.COMMAND)})["lock"]
+        return parse_answer(name, output, hostlock.parse, "the state of its lock", NOT_UNDERSTOOD, RemoteError)
+
+    locks = read_each(hosts_without_member(run.survey), read_lock)
+    for name, lock in locks.items():
+        if lock.alive and lock.token != run.token and lock.run != run.request.break_lock:
+            raise LockedError(
+                f"Another run is in progress on {name}: {lock.description}.",
+                f"Wait for that run to finish. Only if its control node is dead, add `--break-lock {lock.run}`.",
+            )
+    _claim_locks(run, locks)
 
 
 def lock_hosts(run: Run, reached: Mapping[str, AnyFacts]) -> None:
     """Lock these hosts, provided that their locks are as surveyed. Raises LockedError or RemoteError."""
+    _claim_locks(run, {name: facts.lock for name, facts in reached.items()})
 
-    replies = read_each(
-        reached, lambda name: run.remotes[name].hold(hostlock.claim(run.owner, reached[name].lock.line))
-    )
+
+def _claim_locks(run: Run, locks: Mapping[str, HostLock]) -> None:
+    replies = read_each(locks, lambda name: run.remotes[name].hold(hostlock.claim(run.owner, locks[name].line)))
     for name, reply in replies.items():
         status, _, rest = reply.partition(" ")
         if status == hostlock.BUSY:
@@ -88,7 +111,7 @@ def lock_hosts(run: Run, reached: Mapping[str, AnyFacts]) -> None:
                 f"The lock on {name} has changed since the survey. It belongs to {hostlock.parse(rest).description}.",
                 "Run the same command again to repeat the survey.",
             )
-    _keep_locks(run, reached)
+    _keep_locks(run, locks)
 
 
 def _keep_locks(run: Run, names: Iterable[str]) -> None:
