@@ -117,12 +117,11 @@ class CertificateRepair(Repair):
         first = max(running, key=lambda name: (bool(reached[name].own_marker), name == named))
         # A host that is neither a member nor fenced must not become able to connect.
         own = replace(work, hosts=tuple(n for n in work.hosts if n in (*found.members, *found.others, *found.joiners)))
-        cannot_answer = set(found.members) <= set(self.find()) or bool(rules.find_outdated(reached))
         return replace(
             found,
             survivor=first if found.survivor in running else found.survivor,
             to_start=tuple(dict.fromkeys((*running, *found.to_start))),
-            settling=found.settling and not cannot_answer,
+            settling=found.settling and not set(found.members) <= set(self.find()),
             repairs=(*found.repairs[:-1], own),
         )
 

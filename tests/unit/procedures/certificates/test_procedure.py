@@ -319,3 +319,9 @@ def test_a_wrong_certificate_is_no_sign_of_an_outdated_process() -> None:
     wrong_name = replace(files(valid(1)), rejected=("server", "peer"))
     run = run_for(healthy(0), healthy(1), leaderless(2), faulty={2: wrong_name})
     assert (run.acts, run.hosts(steps.old_files_in_use)) == (True, ())
+
+
+def test_the_survey_waits_for_the_members_that_have_restarted() -> None:
+    """They are about to elect a leader, which would void the confirmation."""
+    run = run_for(*map(leaderless, range(3)), faulty={1: outdated(1)}, ca=Ca())
+    assert run.current_diagnosis.settling
