@@ -125,16 +125,18 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     reached = reached_hosts(survey)
     uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
     gone = [facts.name for facts in reached if not has_history(facts) and not facts.db_only_revision]
+    unused_copies = [describe_unused_copies(facts) for facts in reached if facts.left_behind]
     blank_voters = find_blank_voters(reached)
     if blank_voters and (uninspected or gone or len(blank_voters) > 1):
         others = ", ".join(dict.fromkeys([*(facts.name for facts in blank_voters), *uninspected, *gone]))
         text = lines(
             f"Unknown. {names_of(blank_voters)} lost its data, and then helped to elect a leader that may have lagged.",
             f"Any write that reached only {others} is lost.",
+            *unused_copies,
         )
         return replace(loss, known=text, why_none="")
-    if with_more := [facts for facts in reached if facts.left_behind]:
-        return replace(loss, known=lines(*map(describe_unused_copies, with_more)), why_none="")
+    if unused_copies:
+        return replace(loss, known=lines(*unused_copies), why_none="")
     return replace(loss, uninspected=tuple(uninspected))
 
 

@@ -202,7 +202,7 @@ def _compare(
         if not fork.committed.count:  # A leader has replaced entries that no client saw succeed.
             return None
         unread = max(0, wal[0].first - 1 - fork.common_index)
-        return _summarize(fork.written, fork.written.count + unread, has_diverged=True)
+        return _summarize(fork.written, fork.written.count + unread, has_diverged=bool(fork.other_writes.count))
     if data.db and not is_shared:
         database = (member_remote, member.conf.snap_dir)
         if have_common_record((remote, _snap_of(copy.folder)), data.db.revision, database) is False:

@@ -72,7 +72,7 @@ class ExtraWrites:
     count: int
     """How many there are at most; 0 if the copy could not be read."""
     has_diverged: bool = False
-    """The members' data continues with other entries, so it is another history."""
+    """The members' data has writes that the copy lacks, so only one of the two can be kept."""
     keys: tuple[str, ...] = ()
     """The first keys that they write, as far as the WAL shows."""
     more_keys: int = 0

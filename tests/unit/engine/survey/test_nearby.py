@@ -67,6 +67,13 @@ def test_an_emptied_host_is_ahead_of_a_quorum_that_lags(tmp_path: Path) -> None:
     assert (found.extra.keys[0], len(found.extra.keys) + found.extra.more_keys) == ("/late/30", 10)
 
 
+def test_an_election_without_writes_is_no_other_history(tmp_path: Path) -> None:
+    copy = write_member(tmp_path / "member.bak", ENTRIES)
+    elected = [*ENTRIES[:166], Entry(167, 3, 0, b"")]
+    [found] = read(empty_host(), copy, serving(tmp_path / "own", elected, 150)).left_behind
+    assert (found.extra.count, found.extra.has_diverged) == (10, False)
+
+
 def test_a_copy_counts_although_another_history_has_overtaken_it(tmp_path: Path) -> None:
     """The histories part after the last entry that is sampled."""
     copy = write_member(tmp_path / "member.bak", ENTRIES)
