@@ -99,11 +99,16 @@ def has_unverified_copy(facts: HostFacts) -> bool:
 
 
 def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:
-    """Return the survey as it will be once the chosen copy is in place; None if no copy is chosen."""
+    """Return the survey as it will be once the chosen copy is in place; None if no copy is chosen.
+
+    It is None for a damaged copy too. Only a real survey compares such data, and without that it would seem worthless.
+    """
     path, facts = chosen_copy(inventory, survey), survey.get(inventory.decisions.survivor)
     if not path or not isinstance(facts, HostFacts):
         return None
     data = next(copy.data for copy in facts.nearby_data if copy.folder == path)
+    if data.is_damaged:
+        return None
     machine = replace(facts.machine, data_has_wal=True)
     return {**survey, facts.name: replace(facts, data=data, nearby_data=(), left_behind=(), machine=machine)}
 

@@ -274,6 +274,8 @@ def test_the_printed_command_keeps_the_writes_of_a_copy(copy: DataDir) -> None:
         assert "10 writes" in problem.summary
     chosen = with_decisions(inventory(), KEEP)
     assert chosen_copy(chosen, hosts) == chosen_copy(chosen, survey(healthy(0), ahead(copy), healthy(2))) == BAK
+    for later in (hosts, survey(healthy(0), ahead(copy), healthy(2))):
+        assert not any(problem.decisions.lost for problem in diagnose(chosen, later).problems)
 
 
 def test_no_flag_is_recommended_if_either_choice_loses_writes() -> None:
