@@ -101,7 +101,7 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
             "have_common_record",
             lambda one, at, other: fake.have_common_record(one[0].name, at, other[0].name),
         ),
-        (forks, "_readable_wal", lambda _, facts: nullcontext(fake.readable_wal(facts.name))),
+        (forks, "readable_wal", lambda remote, directory: nullcontext(fake.readable_wal(remote.name))),
         (HistoryComparison, "_read_keys", lambda _, facts, revision: fake.keys(facts, revision)),
         (HistoryComparison, "_users", lambda _, facts: None),
         (members._Members, "revision", lambda _, name: len(fake.served(name)) + 1),

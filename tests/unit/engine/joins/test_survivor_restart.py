@@ -106,7 +106,8 @@ def test_what_keeps_the_early_restart(survivor: HostFacts) -> None:
         ("100", "1000", ""),
         ("50", "500", ""),
         ("1000", "10000", ""),  # as a follower it would call an election between two heartbeats
-        ("500", "0x9c4", ""),
+        ("500", "0x9c4", "ETCD_HEARTBEAT_INTERVAL=100\nETCD_ELECTION_TIMEOUT=1000\n"),
+        ("500", "2.5s", ""),
     ],
 )
 def test_a_process_that_leads_the_joins_gets_no_short_timers(heartbeat: str, election: str, timers: str) -> None:

@@ -37,6 +37,7 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
     monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
+    monkeypatch.setattr(space, "has_started_since_edit", lambda *_: False)
 
     def examined(*hosts: HostFacts, live: int = 1000, quota: int = 0, compacted: int = 0, mode: Mode = "plan") -> Run:
         def fake_usage(*_: object) -> Usage:
