@@ -384,6 +384,8 @@ def _needs_choice(inventory: Inventory, kept: History, found: Selection) -> bool
             continue
         if history.is_serving or _is_unwanted(inventory, kept):
             return True
+        if is_damaged(kept.best) and not is_damaged(history.best) and not history.is_younger(kept):
+            return True  # The kept data needs a salvage, and the other could simply start.
         for facts in history.hosts:
             if facts.own_marker:  # An earlier recovery chose this host.
                 return True

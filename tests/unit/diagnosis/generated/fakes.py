@@ -45,6 +45,7 @@ from requorum.inventory import Inventory
 from requorum.platforms.patroni import fixture as patroni
 from requorum.problems import Problem
 from requorum.procedures.quota import facts as usage
+from requorum.procedures.quota import procedure as quota
 from requorum.procedures.restore.salvage.replayer import Replayer
 from requorum.procedures.restore.snapshots import search
 from requorum.procedures.start import trial
@@ -109,6 +110,7 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (members._Members, "_differing_pages", lambda _, two, at: ({n: fake.records(n, at[n]) for n in two}, True)),
         (surveyor, "read_database", lambda remote, snap, reader: fake.database(remote.name)),
         (usage, "read_database", lambda remote, snap, reader: fake.data(remote.name).db),
+        (quota, "has_started_since_edit", lambda remote, facts: False),
         (patroni, "_read_clusters", lambda remote, facts: ()),
         (search, "search_backups", lambda *_: []),
         (Replayer, "choose", _nothing_to_replay),
