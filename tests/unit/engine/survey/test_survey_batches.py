@@ -156,16 +156,17 @@ def test_master_needs_no_extra_batch() -> None:
 def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
     """Database, WAL and time of leader loss are read once each. The others are queried once more.
 
-    Its WAL begins with the bootstrap, so their data is read too: they may be another cluster.
+    Its WAL begins with the bootstrap, so their data is read too: they may be another cluster. Each copy of a WAL is then
+    brought up to date once more, to compare the WALs.
     """
     hosts = {name(n): deaf(tmp_path / str(n), SAMPLE.segments(f"m{n}")) for n in range(3)}
     hosts[name(1)].said = hosts[name(2)].said = printed("healthy")
     data = surveyed(hosts)[name(0)].data
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
-    assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log"]
+    assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log", "log"]
     assert sorted(hosts[name(0)].meanwhile) == ["crash", "ending", "leader loss"]
-    assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log"]] * 2
+    assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log", "log"]] * 2
 
 
 @pytest.mark.parametrize("folder", ["member.bak", "x's/member"])
