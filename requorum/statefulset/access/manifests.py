@@ -150,6 +150,7 @@ def scheduled_reader(workload: Workload, member: Pod, name: str) -> Json:
     affinity = dict(workload.pod_spec.get("affinity", {}).get("nodeAffinity", {}))
     affinity["preferredDuringSchedulingIgnoredDuringExecution"] = [{"weight": 100, "preference": on_same_node}]
     pod["spec"]["affinity"] = {"nodeAffinity": affinity}
+    pod["spec"].pop("priorityClassName", None)  # With etcd's priority, the scheduler could evict other pods for it.
     pod["spec"]["activeDeadlineSeconds"] = _TRIAL_SECONDS
     return pod
 

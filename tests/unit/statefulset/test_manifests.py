@@ -7,9 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.statefulset.access.manifests import member_pod, own_pod
+from requorum.statefulset.access.manifests import member_pod, own_pod, scheduled_reader
 from tests.unit.statefulset.builders import (
     TARGET,
+    serving,
     workload,
 )
 
@@ -126,3 +127,8 @@ def test_the_pod_that_holds_a_name_resolves_the_members_peer_urls(urls, names):
     assert own_pod(chart, "etcd-1", "etcd-1", "maintenance")["spec"]["hostAliases"] == [existing, *added]
     # A client has to reach the real member under that name.
     assert own_pod(chart, "etcd-1", "etcd-1-client", "client")["spec"]["hostAliases"] == [existing]
+
+
+def test_a_trial_of_the_scheduler_evicts_no_other_pod():
+    critical = workload(pod_spec={"priorityClassName": "system-cluster-critical"})
+    assert "priorityClassName" not in scheduled_reader(critical, serving(0).pod, "trial")["spec"]
