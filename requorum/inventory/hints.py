@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
-_LAUNCHING_FIELDS = ("start_command", "stop_command", "log_file", "settings")
+_LAUNCHING_FIELDS = ("start_command", "stop_command", "log_file", "settings", "harmless_scripts")
 ETCD_FIELDS = (
     "hosts",
     "runtime",

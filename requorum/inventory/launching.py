@@ -21,6 +21,7 @@ def read_launching(fields: Mapping[str, Value]) -> Launching:
         stop_command=_read_command(fields.get("stop_command")),
         log_file=_read_log_file(fields.get("log_file")),
         settings=read_settings(fields.get("settings"), _OF_THE_PROCESS, allows_empty=True),
+        harmless_scripts=_read_scripts(fields.get("harmless_scripts")),
     )
 
 
@@ -46,6 +47,15 @@ def _read_log_file(value: Value | None) -> str:
     if path and not path.startswith("/"):
         value.reject(expected, "write a path such as /var/log/etcd.log")
     return path
+
+
+def _read_scripts(value: Value | None) -> tuple[str, ...]:
+    if value is None or value.is_empty:
+        return ()
+    if not value.is_list:
+        value.reject("a list of paths", "write a list such as [/entrypoint.sh]")
+        return ()
+    return tuple(filter(None, (item.text("the path of a script") for item in value.items())))
 
 
 def flag_of(written: str) -> str:

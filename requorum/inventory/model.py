@@ -36,6 +36,8 @@ class Launching:
     log_file: str = ""
     settings: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The values of etcd's flags, by name without dashes."""
+    harmless_scripts: tuple[str, ...] = ()
+    """The scripts that remove no data in a recovery, whatever Requorum reads in them."""
 
     def __or__(self, own: Launching) -> Launching:
         """Return these values, overridden by a host's own."""
@@ -44,6 +46,7 @@ class Launching:
             own.stop_command or self.stop_command,
             own.log_file or self.log_file,
             {**self.settings, **own.settings},
+            self.harmless_scripts + own.harmless_scripts,
         )
 
 

@@ -34,4 +34,5 @@ def try_fence(cluster: Cluster, facts: HostFacts) -> list[Change]:
 def _scripts_of(cluster: Cluster, facts: HostFacts) -> LauncherScripts:
     from requorum.engine.launcher_scripts.facts import LauncherScripts
 
-    return LauncherScripts(cluster.run.remotes[facts.name], facts)
+    harmless = cluster.run.inventory.host(facts.name).launching.harmless_scripts
+    return LauncherScripts(cluster.run.remotes[facts.name], facts, harmless)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from functools import cached_property
 
 from requorum.bundle import shell_script
@@ -34,8 +35,10 @@ _SERVICE_SUPERVISORS = ("runsv", "supervise", "s6-supervise")
 class LauncherScripts:
     """What starts etcd on one host. Each file is read once. Every method raises RemoteError."""
 
-    def __init__(self, remote: Remote, facts: HostFacts) -> None:
+    def __init__(self, remote: Remote, facts: HostFacts, harmless: Collection[str] = ()) -> None:
+        """`harmless` has the paths of the scripts that the operator vouches for."""
         self._remote = remote
+        self._harmless = harmless
         self._facts = facts
         self._launcher = launcher_of(facts.conf)
         self._host_texts = dict(facts.conf.texts)
@@ -152,7 +155,11 @@ class LauncherScripts:
         for path, text in definitions.items():
             if text.startswith("#!") and path not in shell.effects.scripts:
                 shell.run_script(path, [UNKNOWN])
-        return shell.effects
+        return self._without_harmless(shell.effects)
+
+    def _without_harmless(self, effects: Effects) -> Effects:
+        removals = [removal for removal in effects.removals if removal.script not in self._harmless]
+        return replace(effects, removals=removals)
 
     def _follow_parents(self, shell: Shell) -> None:
         """Follow the scripts above a running etcd, which a start command such as `sv up etcd` does not name."""
@@ -176,7 +183,7 @@ class LauncherScripts:
         shell.run_program(created.words)
         if not (shell.effects.scripts or shell.effects.runs_etcd):  # It may be a script that is found through PATH.
             shell.run_script(created.words[0], created.words[1:])
-        return shell.effects
+        return self._without_harmless(shell.effects)
 
     def _test_on_host(self, tests: Collection[FileTest]) -> dict[FileTest, bool]:
         return self._test({test: test[1] for test in tests})

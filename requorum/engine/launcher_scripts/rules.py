@@ -6,6 +6,7 @@ member for a while. So any removal there counts, unless a file that the recovery
 
 from __future__ import annotations
 
+import json
 import posixpath
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -120,6 +121,11 @@ def describe(host: str, danger: Danger, data_dir: str, launcher: str) -> Problem
         f"Do not stop or restart etcd yet. Copy {data_dir} to a safe place, and disable that command. "
         "A script that is already running keeps its old text, so end it with SIGKILL before etcd stops. Then rerun."
     )
+    if removal.script:
+        remedy += (
+            "\nOnly if you have read the script, and neither a start nor an exit of etcd can lead to that command, "
+            f"add this under `etcd` in the inventory instead:\n  harmless_scripts: [{json.dumps(removal.script)}]"
+        )
     return Problem(CODE, host, summary, remedy)
 
 

@@ -1,6 +1,6 @@
 """Follow shell scripts through every branch that they may take, without running anything, and list what they may remove.
 
-Invariant: a branch is left out only if its condition is known to be false. Only tests of strings and of files can be known.
+Invariant: a branch is left out only if its condition is known to be false. Only tests of strings, numbers and files can be known.
 
 `etcd.config.shell` has the opposite task: it finds the one value that a setting certainly has, and where that is written.
 """
@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
+from operator import eq, ge, gt, le, lt, ne
 
 from requorum.engine.launcher_scripts import syntax
 from requorum.etcd.config.shell import EXPANSION, SHELLS, Truth
@@ -25,7 +26,7 @@ FROM_DATA = "\2"
 
 _UNCERTAIN = re.compile(f"[{UNKNOWN}{FROM_DATA}]")
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.DOTALL)
-_PARAMETER = re.compile(r"\$\{?(\w+|[@*])(?:\[[@*]\])?(?:(:?[-=?+]|%/)(.*))?(?(2)\}|\}?)", re.DOTALL)
+_PARAMETER = re.compile(r"\$\{?(\w+|[@*#])(?:\[[@*]\])?(?:(:?[-=?+]|%/|,,|\^\^)(.*))?(?(2)\}|\}?)", re.DOTALL)
 _DATA_VARIABLE = re.compile(r"(?i).*(data|wal)_?(dir|path)?")
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 _REMOVERS = ("rm", "unlink", "shred", "mv", "find")
@@ -36,6 +37,14 @@ _WRAPPERS = re.compile(
 _REMOVES_TREE = re.compile(r"""\b(rmtree|remove_tree|rm_rf?|rm["', ]+-f?rf?)\b""")
 _SYSTEM_DIRECTORIES = ("/bin", "/sbin", "/usr/bin", "/usr/sbin")
 _MAX_DEPTH = 12
+_COMPARISONS: Mapping[str, Callable[[int, int], bool]] = {
+    "-eq": eq,
+    "-ne": ne,
+    "-lt": lt,
+    "-le": le,
+    "-gt": gt,
+    "-ge": ge,
+}
 
 FileTest = tuple[str, str]
 """An operator of `test`, such as `-f`, and a path."""
@@ -87,6 +96,8 @@ class Shell:
     """The tests of files whose results are known."""
     variables: dict[str, str]
     directory: str = "/"
+    pushed: tuple[str, ...] = ()
+    """The directories to which `popd` returns."""
     script: str = ""
     """The file that is being followed; empty for the launcher's own command."""
     arguments: Sequence[str] = ()
@@ -113,14 +124,20 @@ class Shell:
         with suppress(_Leave):
             self._copy()._run(node)
 
-    def _perhaps(self, node: syntax.Node | None) -> Truth:
-        """Follow a branch that may not be taken. A variable that it changes becomes uncertain."""
+    def _perhaps(self, node: syntax.Node | None, *, is_certain: bool = False) -> Truth:
+        """Follow a branch that may not be taken. A variable that it changes becomes uncertain.
+
+        So do the arguments, unless the branch `is_certain` to be taken.
+        """
         before = dict(self.variables)
+        arguments = self.arguments
         status = None
         try:
             status = self._run(node) if node else None
         except _Leave:
             self.may_have_left = True
+        if self.arguments != arguments and not is_certain:
+            self.arguments = [UNKNOWN]
         for name, value in self.variables.items():
             earlier = before.get(name, "")
             if value != earlier:
@@ -192,6 +209,13 @@ class Shell:
                 self.variables[node.variable] = re.sub(r"[*?]|\[.*?\]", UNKNOWN, item)
                 self._perhaps(node.body)
             return
+        for _ in range(len(self.arguments)):  # A loop over the arguments is followed exactly.
+            arguments = self.arguments
+            if not self._run(node.condition):
+                break
+            self._perhaps(node.body, is_certain=True)
+            if self.arguments == arguments:
+                break
         for _ in range(2):  # The second pass sees what the first has changed, such as a count of failures.
             if self._run(node.condition) is not False:
                 self._perhaps(node.body)
@@ -244,14 +268,24 @@ class Shell:
         if name in ("return", "exit", "break", "continue"):
             has_code = arguments[:1] and arguments[0].isdigit()
             raise _Leave(name, arguments[0] == "0" if has_code else None)
-        if name == "cd" and arguments:
+        if name == "getopts" and len(arguments) == 2 and not re.search(f"(^| )-|{UNKNOWN}", " ".join(self.arguments)):
+            return False
+        if name in ("cd", "pushd") and arguments:
+            self.pushed = (*self.pushed, self.directory) if name == "pushd" else self.pushed
             self.directory = self._path(arguments[-1])
+        elif name == "popd" and self.pushed:
+            self.directory = self.pushed[-1]
+            self.pushed = self.pushed[:-1]
+        elif name == "getopts":
+            self.variables |= dict.fromkeys(arguments[1:2], UNKNOWN)
         elif name == "read":
             self.variables |= dict.fromkeys(arguments, self.input)
         elif name == "let":
             self.variables |= dict.fromkeys(re.findall(r"\w+", " ".join(arguments)), UNKNOWN)
-        elif name in ("shift", "set"):
-            self.arguments = [UNKNOWN] if name == "shift" or "--" in arguments else self.arguments
+        elif name == "shift" and not arguments and UNKNOWN not in self.arguments:
+            self.arguments = self.arguments[1:]
+        elif name == "shift" or (name == "set" and "--" in arguments):
+            self.arguments = [UNKNOWN]
         elif name in ("eval", "trap") and arguments:
             self.run_text(" ".join(arguments) if name == "eval" else arguments[0])
         elif name in (".", "source") and arguments:
@@ -378,6 +412,13 @@ class Shell:
                 return bool(value) == (operator == "-n")
             case [left, "=" | "==" | "!=" as operator, right]:
                 return fnmatchcase(left, right) == (operator != "!=")
+            case [left, operator, right] if operator in _COMPARISONS and left.isdecimal() and right.isdecimal():
+                return _COMPARISONS[operator](int(left), int(right))
+            case [value, "=~", *pattern]:
+                with suppress(re.error):
+                    return None if "[:" in "".join(pattern) else bool(re.search("".join(pattern), value))
+            case [value]:
+                return bool(value)
         return None
 
     def _value(self, raw: str) -> str:
@@ -419,7 +460,9 @@ class Shell:
         name, operator, other = parameter.groups("")
         value = self._lookup(name)
         if operator.endswith("+"):
-            return UNKNOWN
+            return "" if value == UNSET else UNKNOWN
+        if operator in (",,", "^^"):
+            return value.lower() if operator == ",," else value.upper()
         if operator.endswith(("-", "=")) and value in ("", UNSET):
             value = self._value(other)
             if operator.endswith("="):
@@ -430,6 +473,8 @@ class Shell:
     def _lookup(self, name: str) -> str:
         if name == "0":
             return self.script or UNKNOWN
+        if name == "#":
+            return UNKNOWN if UNKNOWN in self.arguments else str(len(self.arguments))
         if name in ("@", "*"):
             return " ".join(self.arguments)
         if name.isdigit():

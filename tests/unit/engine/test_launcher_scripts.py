@@ -32,6 +32,11 @@ DELETING = {
     "moved": "etcd || mv $DATA $DATA.broken",
     "marker removed": "for i in 1 2; do [ -f $DATA/here ] || rm -rf $DATA/*; etcd || rm $DATA/here; done",
     "request made": "for i in 1 2; do [ -f $DATA/wipe ] && rm -rf $DATA/*; etcd || touch $DATA/wipe; done",
+    "counted failures": "n=0; until etcd; do n=$((n + 1)); [ $n -ge 3 ] && { rm -rf $DATA; break; }; done",
+    "tested status": "etcd; [ $? -ne 0 ] && rm -rf $DATA",
+    "given argument": "while [ $# -gt 0 ]; do case $1 in start) rm -rf $DATA;; esac; shift; done; etcd",
+    "after popd": "cd $DATA; pushd ../bin; popd; rm -rf ./*; etcd",
+    "default is on": '[[ "${RESET:-1}" =~ ^(1|true)$ ]] && rm -rf $DATA; etcd',
     "sourced": '. "$(dirname "$0")/library"; etcd || reset',
     "shell": 'etcd || sh -c "rm -rf $DATA/member"',
 }
@@ -40,6 +45,13 @@ HARMLESS = {
     "other files": 'rm -f $DATA/etcd.pid $PIDFILE; t=$(mktemp -d); rm -rf "$t" $DATA/backup-$(date +%s); etcd',
     "old files": "find $DATA -name '*.broken' -delete; find $DATA/logs -type f 2> /dev/null | xargs -r rm; etcd",
     "variable": 'if [ "${RESET:-no}" = yes ] || [ -n "$WIPE" ]; then rm -rf $DATA; fi; etcd',
+    "bare variable": 'if [ "$RESET" ] || [[ $WIPE ]]; then rm -rf $DATA/*; fi; etcd',
+    "number": 'if [ "${RESET:-0}" -eq 1 ]; then rm -rf $DATA/*; fi; etcd',
+    "lower case": 'if [ "${RESET,,}" = true ]; then rm -rf $DATA/*; fi; etcd',
+    "pattern": 'if [[ "$RESET" =~ ^(1|true)$ ]]; then rm -rf $DATA/*; fi; etcd',
+    "options": "while [ $# -gt 0 ]; do case $1 in --clean) rm -rf $DATA;; esac; shift; done; etcd",
+    "getopts": "while getopts c o; do case $o in c) rm -rf $DATA;; esac; done; etcd",
+    "pushd": "mkdir $DATA/../work && pushd $DATA/../work && rm -rf ./* && popd; etcd",
     "argument": "case $1 in start) etcd;; reset | wipe) rm -rf $DATA;; esac",
     "request": "[ -e $DATA/wipe ] && rm -rf $DATA/*; etcd",
     "not called": '. "$(dirname "$0")/library"; etcd  # rm -rf $DATA',
@@ -66,9 +78,9 @@ class Host:
         self.script.chmod(0o755)
         self.facts = replace(emptied(1), conf=conf(1, ETCD_DATA_DIR=str(self.data)))
 
-    def scripts(self) -> LauncherScripts:
+    def scripts(self, *harmless: str) -> LauncherScripts:
         launcher = Launcher("commands", "the start command", f"nohup {self.script} start &", "pkill etcd")
-        return LauncherScripts(LocalShell(), observed(self.facts, launcher))
+        return LauncherScripts(LocalShell(), observed(self.facts, launcher), harmless)
 
     def loses_files(self) -> bool:
         variables = {"PATH": f"{self.programs}:/usr/bin:/bin", "ETCD_DATA_DIR": str(self.data)}
@@ -96,6 +108,13 @@ def test_the_advice_for_a_missing_marker_makes_the_script_safe(tmp_path: Path, n
     assert not host.loses_files()
     (host.data / ".ready").unlink()
     assert host.loses_files()
+
+
+def test_the_inventory_can_vouch_for_one_script(tmp_path: Path) -> None:
+    host = Host(tmp_path, DELETING["on error"])
+    [problem] = host.scripts("/another.sh").problems(starts_on_data=False)
+    assert f"harmless_scripts: [{json.dumps(str(host.script))}]" in problem.remedy
+    assert host.scripts(str(host.script)).problems(starts_on_data=False) == []
 
 
 def test_a_script_in_another_language_is_searched(tmp_path: Path) -> None:
