@@ -110,6 +110,8 @@ class Manifest:
     """The snapshot's Raft index; 0 if it is not recorded. With `member_ids`, it spares a search the download."""
     member_ids: tuple[str, ...] = ()
     """The snapshot's members, including removed ones, in hexadecimal."""
+    statefulset: str = ""
+    """The StatefulSet's namespace and name, if it is one. Its pods have the same names in every namespace."""
     lacks: tuple[str, ...] = ()
     """The names of earlier backups whose data the cluster had lost."""
     uncompared: tuple[str, ...] = ()

@@ -79,6 +79,7 @@ class StatefulSetJob:
             cluster_id=cluster_id,
             taken_at=now,
             host=source.name,
+            statefulset=self.cluster.statefulset,
             etcd_version=source.status.version if source.status else "",
             revision=snapshot.revision,
             keys=snapshot.key_count,
@@ -131,6 +132,8 @@ def describe_cluster(survey: Survey, session: Session, runs: Path) -> ServingClu
         get=get,
         restore=_find_rebuild(survey, runs),
         status=source.status,
+        runs=runs,
+        statefulset=str(survey.target),
     )
 
 

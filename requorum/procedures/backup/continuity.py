@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import pairwise
+from pathlib import Path
 
 from requorum import invocation
+from requorum.audit.journal.records import DISCARDED
 from requorum.audit.text import plural
 from requorum.backups.catalog import backups_location, open_backups
 from requorum.backups.comparison import Comparison, Get, Result, compare
@@ -55,6 +58,10 @@ class ServingCluster:
     status: Status | None = None
     find_last_recovery: Callable[[], str] = str
     """Returns the name of the last recovery that may have forced a new cluster. It begins with its time."""
+    runs: Path | None = None
+    """The directory with the cluster's reports."""
+    statefulset: str = ""
+    """See `Manifest.statefulset`."""
 
     @property
     def hex_id(self) -> str:
@@ -69,7 +76,7 @@ class Continuity:
     """The backups whose data the cluster has lost, each with the evidence."""
     unknown: dict[str, Comparison] = field(default_factory=dict)
     given_up: set[str] = field(default_factory=set)
-    """The backups with writes that a forced start has lost, or that the operator has given up."""
+    """The backups with writes that a recovery has lost, or that the operator has given up."""
 
     @property
     def uncompared(self) -> tuple[str, ...]:
@@ -126,10 +133,10 @@ def find_continuity(backups: Sequence[Backup], cluster: ServingCluster) -> Conti
 class _Judge:
     def __init__(self, backups: Sequence[Backup], cluster: ServingCluster) -> None:
         self._cluster = cluster
-        self._backups = _without_namesakes(backups, cluster)
         self._by_name = {backup.name: backup for backup in backups}
         self._compare = cache(lambda name: compare(self._by_name[name], cluster.get))
         self._continuity = Continuity()
+        self._backups = self._without_namesakes(backups)
         # Emptied hosts that have the restore's token bootstrap with its ID, but not at its revision.
         self._restore = cluster.restore if cluster.restore and cluster.revision >= cluster.restore.revision else None
 
@@ -157,7 +164,7 @@ class _Judge:
         comparison = self._compare(backup.name)
         if comparison.result is Result.NO_EVIDENCE and not is_restored and (sign := self._find_new_start(manifest)):
             comparison = Comparison(Result.LACKS, f"{sign}, and nothing shows that it was restored.")
-        if comparison.result is Result.LACKS and self._is_forced_since(backup):
+        if comparison.result is Result.LACKS and self._is_given_up_since(backup):
             self._continuity.given_up.add(backup.name)
         elif comparison.result is Result.LACKS:
             self._continuity.lacks[backup.name] = comparison.reason
@@ -213,26 +220,47 @@ class _Judge:
                 return True
         return False
 
-    def _is_forced_since(self, backup: Backup) -> bool:
-        """A forced start keeps the cluster's ID and one member. A bootstrap brings the first members back."""
+    def _is_given_up_since(self, backup: Backup) -> bool:
+        """Return whether a recovery has since replaced a member that had other writes, or has forced a new cluster.
+
+        Both keep the cluster's ID, and a forced start keeps only one member. A bootstrap brings the first members back.
+        """
         cluster = self._cluster
         manifest = backup.manifest
         is_bootstrapped = initial_cluster_id(cluster.member_ids) == cluster.cluster_id
         remaining = cluster.member_ids & {int(member_id, 16) for member_id in manifest.member_ids}
-        if manifest.cluster_id != cluster.hex_id or is_bootstrapped or len(remaining) > 1:
+        if manifest.cluster_id != cluster.hex_id or is_bootstrapped:
             return False
-        return cluster.find_last_recovery() >= manifest.stamp
+        if _find_last_discard(cluster.runs) >= manifest.stamp:
+            return True
+        return len(remaining) <= 1 and cluster.find_last_recovery() >= manifest.stamp
+
+    def _without_namesakes(self, backups: Sequence[Backup]) -> list[Backup]:
+        """Leave out the backups of other clusters that have the same name and the same store."""
+        cluster = self._cluster
+        own = next((backup for backup in backups if backup.manifest.cluster_id == cluster.hex_id), None)
+        kept = []
+        for backup in backups:
+            manifest = backup.manifest
+            is_elsewhere = manifest.host not in cluster.hosts or manifest.statefulset not in ("", cluster.statefulset)
+            # A cluster that continues an older backup of its own has existed beside the other one.
+            is_overlapping = own and own.name < backup.name and not own.manifest.lacks and self._agrees(own.name)
+            if manifest.cluster_id == cluster.hex_id or not (is_elsewhere or is_overlapping):
+                kept.append(backup)
+        if backups and not kept and not cluster.restore:
+            reason = "It has another cluster ID and was taken elsewhere, so it may be another cluster's."
+            self._continuity.unknown[backups[0].name] = Comparison(Result.NO_EVIDENCE, reason)
+        return kept
 
 
-def _without_namesakes(backups: Sequence[Backup], cluster: ServingCluster) -> Sequence[Backup]:
-    """Leave out the backups of another cluster on other hosts, if this one has backups of its own."""
-    if not any(backup.manifest.cluster_id == cluster.hex_id for backup in backups):
-        return backups
-    return [
-        backup
-        for backup in backups
-        if backup.manifest.cluster_id == cluster.hex_id or backup.manifest.host in cluster.hosts
-    ]
+def _find_last_discard(runs: Path | None) -> str:
+    """Return the name of the last run that has listed keys which it gave up; empty if there is none."""
+    names = []
+    for path in runs.glob(f"*/{DISCARDED}/*.txt") if runs else ():
+        with suppress(OSError), path.open("rb") as file:
+            if file.read(1) not in (b"#", b""):  # A list without keys has only its summary.
+                names.append(path.parent.parent.name)
+    return max(names, default="")
 
 
 def _choose_references(backups: Sequence[Backup]) -> list[Backup]:
@@ -285,7 +313,9 @@ def explain_loss(
     words = ["backup", "-i", str(inventory.path), "--accept-loss-of", name]
     if location != backups_location(inventory.backup.to):
         words += ["--to", str(location)]
+    has_other_id = best is not None and best.manifest.cluster_id != cluster.hex_id
     remedy = lines(
+        "If that backup is another cluster's, give each its own `cluster` name instead." if has_other_id else "",
         advice,
         "If the data was removed on purpose, record that instead. The old backup is kept:",
         command(invocation.subcommand(shlex.join(words))),

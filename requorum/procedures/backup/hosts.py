@@ -11,15 +11,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from shlex import join, quote
 
 from requorum.client.transactions import read_failure
+from requorum.decisions import Decisions
 from requorum.engine.run import Run
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import RESTORED_PATH, Restore
+from requorum.facts.marker import RESTORED_PATH, Marker, Restore
 from requorum.facts.shell import CTL
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import WORKSPACE_PREFIX
@@ -61,14 +62,14 @@ def compare_with_backups(run: Run) -> tuple[list[Problem], str]:
     """Return a problem if the cluster has lost data that its backups have, and what could not be established."""
     reached = list(run.reached.values())
     voters = [facts for facts in healthy_voters(reached) if facts.name in run.current_diagnosis.members]
-    cluster = describe_cluster(run.inventory, voters[0], reached, run.remotes) if voters else None
+    cluster = describe_cluster(run.inventory, voters[0], reached, run.remotes, run.folder.parent) if voters else None
     return check_continuity(run.inventory, cluster, quick=run.mode != "checks")
 
 
 def describe_cluster(
-    inventory: Inventory, voter: HostFacts, reached: Sequence[HostFacts], remotes: Mapping[str, Remote]
+    inventory: Inventory, voter: HostFacts, reached: Sequence[HostFacts], remotes: Mapping[str, Remote], runs: Path
 ) -> ServingCluster:
-    """Describe the cluster of a healthy voter, with the recoveries that the hosts have recorded."""
+    """Describe the cluster of a healthy voter, with its recorded recoveries. `runs` is the directory with its reports."""
     status = voter.api.status
     cluster_id = status.cluster_id if status else 0
     records = [facts.restored_by for facts in reached if facts.restored_by]
@@ -77,7 +78,7 @@ def describe_cluster(
     for marker in markers:
         for recorded in (marker.restore, marker.bump):
             if recorded and recorded.cluster_id == cluster_id:
-                restore = _describe_restore(recorded)
+                restore = _describe_restore(recorded, marker)
     return ServingCluster(
         cluster_id=cluster_id,
         member_ids=frozenset(member.id for member in voter.members),
@@ -88,12 +89,15 @@ def describe_cluster(
         bumps=find_bumps(markers, ()),
         status=status,
         find_last_recovery=cache(lambda: _find_last_recovery(reached, remotes, inventory.backup.directory)),
+        runs=runs,
     )
 
 
-def _describe_restore(restore: Restore) -> RecordedRestore:
+def _describe_restore(restore: Restore, marker: Marker) -> RecordedRestore:
     replayed = restore.replayed
-    is_salvage = replayed is not None and not replayed.restore and not replayed.rescued
+    # With a named survivor, the operator may have given up another history, of which there can be backups.
+    is_chosen = marker.decided is not None and bool(Decisions.parse(marker.decided.flags).survivor)
+    is_salvage = replayed is not None and not (replayed.restore or replayed.rescued or is_chosen)
     return RecordedRestore(
         snapshot=restore.snapshot,
         revision=max(restore.revision, restore.bump),

@@ -195,7 +195,8 @@ class HostJob:
         v2_keys, v2_error = self._save_v2(source) if with_v2 else (0 if source.enables_v2 else None, "")
         if has_alarm(source, CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
-        self.cluster = describe_cluster(self._inventory, source, reached, self._remotes)
+        runs = Path("reports", self._inventory.cluster)
+        self.cluster = describe_cluster(self._inventory, source, reached, self._remotes, runs)
         status = source.api.status
         cluster_id = f"{status.cluster_id:x}" if status else ""
         restores = [facts.restored_by for facts in reached if facts.restored_by]

@@ -16,7 +16,8 @@ from requorum.backups.format import Backup, Landmarks, Manifest, PastBump, Saved
 from requorum.backups.landmarks import describe_key
 from requorum.backups.staging import Staging
 from requorum.etcd.identity import initial_cluster_id
-from requorum.facts.marker import Marker, Restore, RestoredMember
+from requorum.etcd.snapshot import Replayed
+from requorum.facts.marker import Decided, Marker, Restore, RestoredMember
 from requorum.procedures.backup import hosts, procedure
 from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.procedures.backup.hosts import describe_cluster
@@ -230,15 +231,55 @@ def test_a_cluster_on_other_hosts_may_share_the_name(site: Site) -> None:
     assert site.check(GOOD) == ""
 
 
+@pytest.mark.parametrize("origin", [{"host": "z"}, {"statefulset": "other/etcd"}])
+def test_a_new_cluster_is_not_told_to_restore_a_backup_from_elsewhere(site: Site, origin: dict[str, str]) -> None:
+    site.store(GOOD, **origin)
+    new = EMPTIED.having(cluster_id=7)
+    assert site.check(new).startswith("It is unknown whether")
+    assert not site.back_up(new).losses
+    assert site.check(new) == ""
+
+
+def test_clusters_that_take_turns_are_two_clusters(site: Site) -> None:
+    other = EMPTIED.having(cluster_id=7)
+    site.store(other)
+    site.store(GOOD)
+    assert site.check(other) == ""
+
+
+@pytest.mark.parametrize(
+    ("run", "listed", "is_explained"), [("9", "- c\n# 1", True), ("9", "# 0", False), ("1", "- c", False)]
+)
+def test_writes_that_a_recovery_has_listed_as_discarded_are_no_loss(
+    site: Site, tmp_path: Path, run: str, listed: str, is_explained: bool
+) -> None:
+    site.store(GOOD)
+    runs = tmp_path / "runs"
+    (runs / run / "discarded").mkdir(parents=True)
+    (runs / run / "discarded/a.txt").write_text(listed)
+    assert (site.check(BEHIND.having(member_ids=frozenset({1, 2, 9}), runs=runs)) == "") == is_explained
+    assert "backup-data-lost" in site.check(EMPTIED.having(runs=runs))
+
+
+@pytest.mark.parametrize(("flags", "salvaged_up_to"), [((), 25), (("--survivor a", "--accept-loss"), 0)])
+def test_a_salvage_of_a_chosen_history_need_not_continue_a_backup(flags: tuple[str, ...], salvaged_up_to: int) -> None:
+    members = (RestoredMember("a", "m", ("http://192.0.2.1:2380",)),)
+    restore = Restore("sha", "x", members, "t", revision=25, replayed=Replayed("", "", ""))
+    record = Marker("r", "prod", "a", "anna", "", restore=restore, decided=Decided(flags))
+    restored = replace(healthy(0, cluster=restore.cluster_id), restored_by=record)
+    recorded = describe_cluster(inventory(), restored, [restored], {restored.name: None}, Path()).restore
+    assert recorded.salvaged_up_to == salvaged_up_to
+
+
 def test_hosts_supply_only_the_restore_that_made_their_id() -> None:
     restore = Restore("sha", "x", (RestoredMember("a", "m", ("http://192.0.2.1:2380",)),), "t", bump=99, revision=25)
     record = Marker("r", "prod", "a", "anna", "", restore=restore)
     restored, emptied = (replace(healthy(0, cluster=id_), restored_by=record) for id_ in (restore.cluster_id, 7))
     remotes: Any = {restored.name: None}
-    recorded = describe_cluster(inventory(), restored, [restored], remotes).restore
+    recorded = describe_cluster(inventory(), restored, [restored], remotes, Path()).restore
     assert recorded is not None
     assert (recorded.snapshot, recorded.revision) == ("sha", 99)
-    assert describe_cluster(inventory(), emptied, [emptied], remotes).restore is None
+    assert describe_cluster(inventory(), emptied, [emptied], remotes, Path()).restore is None
 
 
 def test_a_plan_does_not_say_that_there_is_nothing_to_do(
@@ -247,5 +288,5 @@ def test_a_plan_does_not_say_that_there_is_nothing_to_do(
     monkeypatch.chdir(site.folder.parent)
     monkeypatch.setattr(hosts, "get_keys", lambda _, arguments: EMPTIED.get(arguments))
     assert codes(examine(*HEALTHY)) == []
-    site.store(GOOD)
+    site.store(GOOD, host=HEALTHY[0].name)
     assert codes(examine(*HEALTHY)) == ["backup-data-lost"]
