@@ -39,12 +39,13 @@ def evaluated(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:
 def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
     says = [
         "passed 12 the host can be changed safely (3 hosts)",
+        "passed 12 no script that starts etcd would delete its data (3 hosts)",
         "passed 51 the survivor accepts the host's peer certificate (3 hosts)",
         "deferred 30 quorum has not returned since the survey (needs lost quorum)",
         "deferred 41 etcd is stopped on the survivor (step 40 establishes it)",
         "deferred 42 no fenced host has regained its data (needs lost quorum)",
         "passed 58.5 every other member is healthy, so this one can restart (3 hosts)",
-        "preconditions: 10 passed, 0 failed, 18 deferred",
+        "preconditions: 11 passed, 0 failed, 18 deferred",
     ]
     assert_outcome(evaluated(lab3), exit=0, outcome="preconditions", verdict="healthy", says=says)
 
