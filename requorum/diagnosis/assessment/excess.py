@@ -1,7 +1,7 @@
 """Find the writes that only a member has which cannot start: its WAL or its database is damaged or missing.
 
 Invariant: whatever can be read of such a member counts, even if its host is declared lost or the others have a quorum.
-The recommended command salvages its writes. They are given up only with `--accept-loss`, and after they were counted.
+The recommended command salvages its writes. They are discarded only with `--accept-loss`, and after they were counted.
 
 A member that lagged can get a quorum from one that has lost its data, so a quorum does not vouch for every write.
 """

@@ -103,7 +103,7 @@ class Hosts:
 
     @property
     def undecided_excess(self) -> tuple[Excess, ...]:
-        """Those of `excess` that neither the operator nor an unfinished recovery has given up."""
+        """Those of `excess` that neither the operator nor an unfinished recovery has discarded."""
         if is_given_up(self.excess, self.inventory):
             return ()
         begun = find_begun_replacements(self.inventory, self.survey)

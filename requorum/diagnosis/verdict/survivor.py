@@ -185,7 +185,7 @@ def choose_survivor(
 ) -> Choice:
     """Choose among `ranked`, which must not be empty. Only the hosts in `intact`, those of voters, are eligible.
 
-    `is_behind` says that damaged data has more writes, which the operator has given up.
+    `is_behind` says that damaged data has more writes, whose loss the operator has accepted.
     """
     eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
     refusals = _describe_refusals(ranked)

@@ -571,7 +571,7 @@ def _find_compose_files(found: Discovered) -> list[str]:
 
 
 def _without_container(host: str, found: Discovered, files: Sequence[str]) -> DiscoveryError:
-    """Return the error for a host that has only a Compose file of etcd. Its data may be anywhere, so none is given up."""
+    """Return the error for a host that has only a Compose file of etcd. Its data may be anywhere, so none is discarded."""
     summary = f"etcd has no container and no process. Compose defines it in {', '.join(files)}."
     if found.data:
         summary += f" There is etcd data in {', '.join(found.data)}."

@@ -76,7 +76,7 @@ class Continuity:
     """The backups whose data the cluster has lost, each with the evidence."""
     unknown: dict[str, Comparison] = field(default_factory=dict)
     given_up: set[str] = field(default_factory=set)
-    """The backups with writes that a recovery has lost, or that the operator has given up."""
+    """The backups with writes that a recovery has lost, or that the operator has discarded."""
 
     @property
     def uncompared(self) -> tuple[str, ...]:

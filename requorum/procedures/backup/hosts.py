@@ -95,7 +95,7 @@ def describe_cluster(
 
 def _describe_restore(restore: Restore, marker: Marker) -> RecordedRestore:
     replayed = restore.replayed
-    # With a named survivor, the operator may have given up another history, of which there can be backups.
+    # With a named survivor, the operator may have discarded another history, of which there can be backups.
     is_chosen = marker.decided is not None and bool(Decisions.parse(marker.decided.flags).survivor)
     is_salvage = replayed is not None and not (replayed.restore or replayed.rescued or is_chosen)
     return RecordedRestore(

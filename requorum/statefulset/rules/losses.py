@@ -1,6 +1,6 @@
 """State what the planned work loses.
 
-Invariant: "None" needs evidence from every volume. Data that is given up is counted before the run, and listed after it.
+Invariant: "None" needs evidence from every volume. Data that is discarded is counted before the run, and listed after it.
 """
 
 from __future__ import annotations

@@ -78,13 +78,13 @@ class Work:
     joins_without_name: bool = False
     """DNS gives a pod its name only once it is Ready, so a new member has to connect to the leader first."""
     unread: tuple[str, ...] = ()
-    """The lost pods whose volumes could not be read, except for those that an earlier run has given up."""
+    """The lost pods whose volumes could not be read, except for those that an earlier run has discarded."""
     strangers: tuple[int, ...] = ()
     """The IDs of the lost members that have no pod."""
     abandoned: tuple[str, ...] = ()
     """The lost pods that keep their files, although those have writes that the cluster lacks."""
     misplaced: tuple[tuple[str, NearbyData], ...] = ()
-    """The data outside the members' data directories that is given up, each with its pod."""
+    """The data outside the members' data directories that is discarded, each with its pod."""
     newest_source: str = ""
     """The pod with the newest data among a rebuild's sources."""
     warnings: tuple[str, ...] = ()
