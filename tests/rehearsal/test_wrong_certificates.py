@@ -140,6 +140,7 @@ def test_members_that_still_use_the_old_ca_are_restarted(lab3: Lab, tmp_path: Pa
 
     killed = sabotaged(lab3, {"step": "test_restart_with_certificates", "change": "RunEtcd", "how": "after"})
     assert killed.returncode == -9, killed.stdout
+    lab3.wait_healthy(["etcd-0", "etcd-2"])
     done = run(lab3)
     assert (done.exit, "repaired Restart members" in done.flat) == (0, True), done.output
     assert_cluster_complete(lab3, writes)
