@@ -190,10 +190,23 @@ def test_database_with_a_misplaced_wal_is_refused(lab3: Lab, script: str, phrase
 def test_misplaced_data_is_ignored_on_hosts_declared_lost(lab3: Lab, tmp_path: Path) -> None:
     """The run counts the writes that it gives up, and the hosts rejoin as new members."""
     writes = _behind(lab3)
-    lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
-    lab3.run("etcd-2", LINK)
+    in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
     says = ["etcd-1.example.com: /var/lib/etcd/member.bak (revision", f"has up to {LATER} writes that no member has"]
     recovers(lab3, writes[:-LATER], says, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
+
+
+@full
+def test_a_database_without_its_wal_disk_counts_on_a_host_declared_lost(lab3: Lab, tmp_path: Path) -> None:
+    writes = _behind(lab3)
+    lab3.run("etcd-1", "rm -rf /var/lib/etcd/member")
+    lab3.run("etcd-2", LINK)
+    inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
+    says = ["[damaged-member-ahead] etcd-2.example.com", f"{LATER} keys", "--survivor etcd-2.example.com"]
+    assert_outcome(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="unproven", says=says)
+    lab3.run("etcd-2", "rm /var/lib/etcd/member/wal")
+    done = run(lab3, "--survivor", "etcd-2.example.com", "--accept-loss", inventory=inventory)  # The WAL is unknown.
+    assert done.exit == 0, done.output
+    assert_cluster_complete(lab3, writes)
 
 
 @full

@@ -69,9 +69,9 @@ class Excess:
 def has_unusable_data(facts: HostFacts) -> bool:
     """Return whether a member has files that may contain writes, but cannot start on them."""
     data = facts.data
-    if data is None:
+    if data is None or facts.machine.data_hidden:
         return bool(facts.db_only_revision)
-    return data.is_damaged and not (data.unread or data.busy or facts.machine.data_hidden)
+    return data.is_damaged and not (data.unread or data.busy)
 
 
 def find_kept(inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> Kept | None:
@@ -131,6 +131,12 @@ def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
     lose = f"To continue with the data of {kept} instead, {rerun_with(give_up)}. The other data is backed up."
     if is_chosen(excess, inventory):  # The salvage has failed, or this runbook has none.
         return Problem(CODE, newest.host, summary, evidence=Evidence.DAMAGED_DATA).offering(give_up, lose)
+    if newest.facts.machine.data_hidden:  # `--survivor` would only ask for the disk again.
+        reveal = (
+            f"To keep the data of {newest.host}, mount its disk. If the disk is lost for good, remove the symlink to it "
+            f"and its entry in /etc/fstab instead, and then {rerun_with(salvage)}."
+        )
+        return Problem(CODE, newest.host, summary, lines(reveal, lose), evidence=Evidence.DAMAGED_DATA)
     remedy = lines("Do not start etcd on the damaged data, and do not delete it.", keep, lose)
     recommended = salvage if newest.is_recommended else give_up
     return Problem(CODE, newest.host, summary, remedy, recommended, Evidence.DAMAGED_DATA)
@@ -155,12 +161,12 @@ def has_continued_without(member: HostFacts, damaged: HostFacts) -> bool:
 
 def stored_revision(facts: HostFacts) -> int:
     """Return the revision of the database of a member that does not serve; 0 if it is unreadable."""
-    return (facts.data.revision or 0) if facts.data else facts.db_only_revision
+    return (facts.data.revision if facts.data else None) or facts.db_only_revision
 
 
 def stored_index(facts: HostFacts) -> int:
     """Return the consistent index of the database of a member that does not serve; 0 if it is unreadable."""
-    return (facts.data.consistent_index or 0) if facts.data else facts.db_only_index
+    return (facts.data.consistent_index if facts.data else None) or facts.db_only_index
 
 
 def _extent(excess: Excess) -> tuple[int, int]:

@@ -185,7 +185,7 @@ def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDi
     If its WAL is missing or does not fit its database, only the database is read.
     """
     data = facts.data
-    if not (data.db if data else facts.db_only_revision):
+    if not ((data and data.db) or facts.db_only_revision):
         raise DataError(f"on {facts.name}, {data.description if data else 'there is no data'}")
     if data is None or data.error or data.log is None:
         database = f"{facts.conf.snap_dir}/db"

@@ -71,7 +71,7 @@ def _choose_members(facts: HostFacts, reached: Sequence[HostFacts]) -> list[Host
         if member.api.is_healthy:
             healthy[member.cluster_id] = member
     stopped = [member for member in reached if not member.api.is_healthy and has_history(member)]
-    return [*healthy.values(), *stopped]
+    return [*healthy.values(), *(member for member in stopped if not member.machine.data_hidden)]
 
 
 def _list_folders(remote: Remote, facts: HostFacts) -> list[str]:

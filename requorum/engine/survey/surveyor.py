@@ -229,8 +229,10 @@ class Surveyor:
             facts = replace(facts, api=replace(facts.api, linear=False, error="it serves reads, but applies no write"))
         if _is_unhealthy_member(facts):
             is_undisturbed = isinstance(known, HostFacts) and _has_not_ended(known, facts)
-            return self.with_data(facts, may_have_ended=not is_undisturbed)
-        return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
+            facts = self.with_data(facts, may_have_ended=not is_undisturbed)
+        # A WAL on a missing disk counts as gone once its host is declared lost. The database may be on another disk.
+        has_no_wal = not facts.has_data or (facts.data is not None and facts.machine.data_hidden and name in self.lost)
+        return self._with_db_only_revision(facts) if has_no_wal and facts.machine.has_database else facts
 
     def _skips_writes(self, facts: HostFacts) -> bool:
         """Return whether a healthy member's database is ahead of its Raft log, as it is after a start without the WAL.

@@ -294,3 +294,11 @@ def test_the_writes_of_a_host_that_is_declared_lost_are_counted_and_named() -> N
         loss = str(with_missing_evidence(lost.possible_loss, hosts))
         assert lost.acts
         assert loss.count("up to 10 writes that no member has (keys: /app/k51 and 9 more)") == 1
+
+
+@pytest.mark.parametrize(("revision", "codes"), [(50, []), (900, ["damaged-member-ahead"])])
+def test_the_database_of_a_lost_host_counts_without_its_wal_disk(revision: int, codes: list[str]) -> None:
+    hidden = replace(near(dangling_link="wal -> /fast/wal"), data=unreadable("hidden"), db_only_revision=revision)
+    problems = found(hidden, lost=True).problems
+    assert [problem.code for problem in problems if problem.host == hidden.name] == codes
+    assert not any(problem.decisions.survivor for problem in problems)  # That flag would only ask for the disk again.

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.engine.survey.nearby import read_nearby_data
+from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.log import Entry
 from requorum.facts.host import HostFacts
 from tests.unit.builders import conf, emptied, healthy, machine, name
@@ -65,6 +66,14 @@ def test_an_emptied_host_is_ahead_of_a_quorum_that_lags(tmp_path: Path) -> None:
     [found] = read(empty_host(), copy, serving(tmp_path / "own", ENTRIES[:166], 150)).left_behind
     assert (found.data.db, found.extra.count, found.extra.has_diverged) == (None, 10, False)
     assert (found.extra.keys[0], len(found.extra.keys) + found.extra.more_keys) == ("/late/30", 10)
+
+
+def test_a_member_whose_disk_is_missing_does_not_spoil_the_count(tmp_path: Path) -> None:
+    copy = write_member(tmp_path / "member.bak", ENTRIES)
+    hidden = replace(empty_host(), data=unreadable("hidden"))
+    hidden = replace(hidden, machine=replace(hidden.machine, dangling_link="wal -> /fast/wal"))
+    [found] = read(empty_host(), copy, serving(tmp_path / "own", ENTRIES[:166], 150), hidden).left_behind
+    assert found.extra.count == 10
 
 
 def test_an_election_without_writes_is_no_other_history(tmp_path: Path) -> None:
