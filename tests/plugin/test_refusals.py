@@ -96,7 +96,7 @@ REFUSALS = [
     ("blocked port", (), "Open the peer port", ""),
     ("no backup space", (), "Free at least 2.0 MB", ""),
     ("outside cause", (), "is masked", ""),
-    ("damaged data", (), "rerun with `--fence`", f"--lost {name(1)}"),
+    ("damaged data", (), "rerun with `--fence`", f"--survivor {name(1)}"),
     ("loss to accept", ("--survivor", name(0), "--lost", name(2)), "Only one history can be kept", "--accept-loss"),
 ]
 
