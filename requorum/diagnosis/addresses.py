@@ -22,7 +22,8 @@ from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_u
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.verdict.members import Hosts, Outage, Quorum
 from requorum.diagnosis.wording import RERUN, lines, names_of
-from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
+from requorum.etcd.config.model import ConfigError, EtcdConfig
+from requorum.etcd.config.values import split_urls
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts

@@ -15,13 +15,13 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.wording import lines
 from requorum.engine.local_disk import measure_locally
 from requorum.etcd.bump import Bump
+from requorum.etcd.config.values import LOCAL_PEER_URL
 from requorum.inventory.decisions import resolve_decisions
 from requorum.problems import Problem
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pod_files import survey_certificates
 from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.data.snapshot import choose_bump
-from requorum.statefulset.facts.settings import LOCAL_PEER_URL
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback

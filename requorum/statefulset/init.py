@@ -28,8 +28,8 @@ from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.programs import describe_missing
 from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.access.surveyor import Surveyor
-from requorum.statefulset.facts.observations import Observation, generalize
-from requorum.statefulset.facts.settings import Source
+from requorum.statefulset.facts.observations import PodObservation, find_patterns
+from requorum.statefulset.facts.settings import parse_settings
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.traps import check_owner, check_settings, find_unknown_settings
 
@@ -92,8 +92,13 @@ def _is_enough_for_checks(survey: Survey) -> bool:
 def _summarize(survey: Survey) -> Observed | None:
     """Return what a check could no longer see after the logs are rotated."""
     workload = survey.workload
-    learned = [Observation(Source.SAVED, name, workload.learned_settings(name)) for name in survey.replicas]
-    settings = learned[0].values if len(learned) == 1 else generalize(learned)
+    learned = {name: workload.learned_settings(name) for name in survey.replicas}
+    if len(learned) == 1:
+        [settings] = learned.values()
+    else:
+        settings = find_patterns(
+            PodObservation(settings=parse_settings(learned[name]), member=name) for name in learned
+        )
     if workload.shows_all_settings or not settings:
         return None
     return Observed(workload.revision, settings)

@@ -21,7 +21,7 @@ from requorum.diagnosis.verdict.unreachable import (
     with_login_advice,
 )
 from requorum.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
-from requorum.etcd.config.model import split_urls
+from requorum.etcd.config.values import split_urls
 from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost

@@ -12,29 +12,21 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from requorum.engine.survey.member_data import read_data
-from requorum.engine.survey.observation_sources import Definition, Logged, Sources
-from requorum.etcd.config.model import URL_SETTINGS, ConfigError, EtcdConfig, Launch, require_valid_urls
+from requorum.engine.survey.observation_sources import LAST_START, Definition, Logged, Sources
+from requorum.etcd.config import other_members
+from requorum.etcd.config.model import FORCE_FLAG, URL_SETTINGS, ConfigError, EtcdConfig, Launch, require_valid_urls
+from requorum.etcd.config.observation import DIRECTORY, OF_THE_PROCESS, PROGRAM, USER, Observation, combine
 from requorum.etcd.config.observed import RECORD, START_OUTPUT, Launcher, ObservedSource, launcher_of, parse_record
+from requorum.etcd.config.values import PEER_URLS, TLS_FILES, default_data_dir, default_wal_dir
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.containers.docker import Container
 from requorum.facts.deployment import observation_peers as others
 from requorum.facts.deployment.discovery import Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError
-from requorum.facts.deployment.observation import (
-    DIRECTORY,
-    LAST_START,
-    OF_THE_PROCESS,
-    PROGRAM,
-    USER,
-    Observation,
-    combine,
-    list_unknown,
-)
 from requorum.facts.deployment.observation_commands import Started as Started
 from requorum.facts.deployment.observation_commands import find_redirections, find_unit
 from requorum.facts.deployment.start_command import check_start_command
-from requorum.facts.machine.process import FORCE_FLAG
 from requorum.facts.state.database import read_database
 from requorum.problems import Problem
 from requorum.remote import Remote
@@ -87,7 +79,7 @@ def observe(
         launchers = filter(None, (launcher, record.launcher if record else None, *map(launcher_of, peers)))
         paths = [path for known_launcher in launchers for path in known_launcher.log_files]
         logged = sources.read_log([*_list_log_outputs(sources, so_far), *paths, START_OUTPUT], so_far.get(DIRECTORY))
-    if not inventory.shows("data-dir"):
+    if not inventory.is_known("data-dir"):
         _require_log_explained(name, sources, definition, logged)
     # Without a data directory in its definition, etcd probably inherits all of its settings.
     if "data-dir" in definition.observation.settings:
@@ -134,7 +126,7 @@ def _choose_process(host: str, processes: Mapping[int, Observation], expected: O
             path = expected.resolve(name, process.get(DIRECTORY))
             used = process.resolve(name) or "the default"
             is_default = not process.get(name) and path.endswith((f"/{process.get('name')}.etcd", "/member/wal"))
-            if path and process.shows(name) and path != used and not is_default:
+            if path and process.is_known(name) and path != used and not is_default:
                 differences.append(
                     f"Process {pid} has {used} as its {name}, but {expected.settings[name].path} has {path}."
                 )
@@ -167,7 +159,7 @@ def _rank_present(
     defined = definition.observation
     ranked = [source.select(FORCE_FLAG) for source in (defined, process) if source.is_forced]
     ranked.append(inventory)
-    if not (definition.is_direct and defined.shows(FORCE_FLAG)):
+    if not (definition.is_direct and defined.is_known(FORCE_FLAG)):
         for path, text in sources.read.texts.items():
             if others.is_mentioned(FORCE_FLAG, text):
                 ranked.append(Observation(path).adding({FORCE_FLAG: "true"}))
@@ -221,41 +213,58 @@ def _complete(
 ) -> Observation:
     """Combine the sources, and fill the gaps from the data and the other members. Raises DiscoveryError if one is left."""
     ranked = list(ranked)
-    is_container = bool(sources.launch.image)
     for _ in range(2):  # The others may show where the data is, and the data who the member is.
         ranked.append(_read_data(sources, combine(ranked)))
         if peers:
             addresses = (sources.remote.host.address, sources.found.specifiers.get("H", ""))
-            ranked.append(Observation(others.ORIGIN).adding(others.find_identity(combine(ranked), peers, addresses)))
+            ranked.append(
+                Observation(other_members.ORIGIN).adding(others.find_identity(combine(ranked), peers, addresses))
+            )
             ranked.append(_borrow(sources, combine(ranked), peers, has_definition=has_definition))
     known = combine(ranked)
-    if unknown := list_unknown(known, is_container=is_container):
+    if unknown := _list_unknown(sources, known):
         suggestions = {name: others.suggest(name, known, peers) for name in unknown}
         reason = f"Requorum has looked at the processes, the log, the data and {sources.launcher.name}."
         if known.get("config-file") and not known.is_whole:
             reason = f"etcd's configuration file, {known.get('config-file')}, is missing or is not valid YAML."
-        has_traces = sources.found.processes or sources.found.data or has_definition or known.shows("data-dir")
+        has_traces = sources.found.processes or sources.found.data or has_definition or known.is_known("data-dir")
         problem = _ask_for(host, suggestions, reason)
         raise DiscoveryError(problem, is_blank=not has_traces, stop_command=sources.launcher.stop)
     return known
 
 
+def _list_unknown(sources: Sources, known: Observation) -> list[str]:
+    """Return the settings that a run needs and that nothing shows."""
+    paths = ["data-dir", "wal-dir"]
+    if "https:" in known.get("listen-client-urls") + known.get("advertise-client-urls"):
+        paths += TLS_FILES
+    if "https:" in known.get("listen-peer-urls") + known.get(PEER_URLS):
+        paths += [f"peer-{name}" for name in TLS_FILES]
+    needed = ["name", *paths, *URL_SETTINGS, FORCE_FLAG]
+    if known.is_known("data-dir"):  # Until then, the data cannot show its owner.
+        needed.append(USER)
+        if not known.get("data-dir") or any(known.get(name) and not known.resolve(name) for name in paths):
+            needed.append(DIRECTORY)
+    if not sources.launch.image:
+        needed.append(PROGRAM)
+    return [name for name in needed if not known.is_known(name)]
+
+
 def _read_data(sources: Sources, known: Observation) -> Observation:
     """Return what the data directory shows of the settings that are still unknown."""
-    if known.shows("data-dir") and not known.get("data-dir"):
-        known = known.adding({"data-dir": f"{known.get('name') or 'default'}.etcd"})
+    if known.is_known("data-dir") and not known.get("data-dir"):
+        known = known.adding({"data-dir": default_data_dir(known.get("name"))})
     directory = sources.on_host(known.resolve("data-dir"))
     values = {}
     if not directory:
         return Observation()
-    wal = sources.on_host(known.resolve("wal-dir")) or f"{directory}/member/wal"
-    if not known.shows(USER) and (user := _find_owner(sources, wal)):
+    wal = sources.on_host(known.resolve("wal-dir")) or default_wal_dir(directory)
+    if not known.is_known(USER) and (user := _find_owner(sources, wal)):
         values[USER] = user
-    if not known.shows("wal-dir") and sources.inspect("exists", wal):
+    if not known.is_known("wal-dir") and sources.inspect("exists", wal):
         values["wal-dir"] = ""
-    if not all(map(known.shows, ("name", others.PEER_URLS, "advertise-client-urls"))) and sources.inspect(
-        "exists", wal
-    ):
+    is_identified = all(map(known.is_known, ("name", PEER_URLS, "advertise-client-urls")))
+    if not is_identified and sources.inspect("exists", wal):
         values |= _read_identity(sources.remote, wal, f"{directory}/member/snap")
     return Observation(_DATA).adding(values)
 
@@ -280,7 +289,7 @@ def _read_identity(remote: Remote, wal: str, snap: str) -> dict[str, str]:
         if member.id == data.node_id:
             values = {
                 "name": member.name,
-                others.PEER_URLS: ",".join(member.peer_urls),
+                PEER_URLS: ",".join(member.peer_urls),
                 "advertise-client-urls": ",".join(member.client_urls),
             }
             return {name: value for name, value in values.items() if value}
@@ -293,12 +302,12 @@ def _borrow(sources: Sources, known: Observation, peers: Sequence[EtcdConfig], *
     if sources.container:
         text = "\n".join([text, *sources.container.created.words, *sources.container.created.environment])
     values = {}
-    for name in list_unknown(known, is_container=bool(sources.launch.image)):
+    for name in _list_unknown(sources, known):
         value = others.suggest(name, known, peers)
         if value is None or name in ("name", DIRECTORY):
             continue
         if not value:
-            has_evidence = has_definition and known.shows("data-dir") and not others.is_mentioned(name, text)
+            has_evidence = has_definition and known.is_known("data-dir") and not others.is_mentioned(name, text)
         elif name in URL_SETTINGS:
             has_evidence = others.is_named(value, text) or others.has_same_urls(known, peers)
             has_evidence |= others.fits(value, known.settings.get(name))
@@ -313,7 +322,7 @@ def _borrow(sources: Sources, known: Observation, peers: Sequence[EtcdConfig], *
             has_evidence = bool(sources.inspect("exists", sources.on_host(value)))
         if has_evidence:
             values[name] = value
-    return Observation(others.ORIGIN).adding(values)
+    return Observation(other_members.ORIGIN).adding(values)
 
 
 def _ask_for(host: str, suggestions: Mapping[str, str | None], reason: str) -> Problem:
@@ -371,7 +380,7 @@ def _build_source(host: str, sources: Sources, known: Observation, definition: D
         is_whole=known.is_whole,
         unset=()
         if known.is_whole
-        else tuple(name for name in known.settings if known.shows(name) and not known.get(name)),
+        else tuple(name for name in known.settings if known.is_known(name) and not known.get(name)),
     )
     try:
         require_valid_urls(source.parse({}))

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from requorum.bundle import shell_script
 from requorum.etcd.config import command as parsed
 from requorum.etcd.config import start_log
-from requorum.etcd.config.command import Command, Files
-from requorum.etcd.config.model import ConfigError, Launch, MissingFileError, host_path
+from requorum.etcd.config.command import Command, Files, build_command
+from requorum.etcd.config.model import ConfigError, Launch, host_path
+from requorum.etcd.config.observation import DIRECTORY, PROGRAM, USER, Observation, agree, read_command
 from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
-from requorum.etcd.config.resolve import drop_computed, read_start
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.facts.containers.docker import Container
@@ -23,20 +23,13 @@ from requorum.facts.deployment import config_files
 from requorum.facts.deployment import observation_commands as calls
 from requorum.facts.deployment.discovery import Discovered
 from requorum.facts.deployment.discovery_errors import unreadable_file
-from requorum.facts.deployment.observation import (
-    DIRECTORY,
-    LAST_START,
-    PROGRAM,
-    USER,
-    Observation,
-    agree,
-    read_settings,
-)
-from requorum.facts.deployment.observation_commands import Started, UserCommand, build_command
+from requorum.facts.deployment.observation_commands import Started, UserCommand
 from requorum.remote import Remote
 from requorum.remote.answers import parse_answer
 from requorum.remote.recording import filtered, omitted
 
+LAST_START = "etcd's last start"
+"""The place of a setting from the process or the log. Which of the two shows it changes while etcd keeps crashing."""
 _SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 _LIBRARIES = ("/lib/lsb/init-functions", "/etc/init.d/functions", "/etc/rc.d/init.d/functions")
 """Init scripts source these. They set nothing of etcd's, and are too intricate to follow."""
@@ -125,26 +118,20 @@ class Sources:
 
     def read_command(self, command: Command, place: str, pid: int = 0) -> Observation:
         """Return the settings of a command of etcd, with its YAML file as it is now. Also raises DiscoveryError."""
-        words = (command.words[0], *drop_computed(command.words[1:]))
-        known = replace(command, words=words, container=None)
-        observation = Observation(place)
         # Only the command's own files are given at first, because a container may have another YAML file at a host's path.
-        written = (*words, *(value.text for value in command.environment.values()))
+        written = (*command.words, *(value.text for value in command.environment.values()))
         texts = {span.path: self.read.texts[span.path] for text in written for char in text for span in char.trail}
-        try:
-            try:
-                start = read_start(known, Files(texts))
-            except MissingFileError as error:
-                observation = observation.adding({"config-file": error.path})
-                start = read_start(known, Files(texts | self._read_config(error.path, pid)))
-        except ConfigError:
-            return observation.adding({DIRECTORY: command.directory})
-        settings = read_settings(start, place)
+        files = Files(texts)
+        observation = read_command(command, files, place)
+        if files.absent:
+            [path] = files.absent
+            files = Files(texts | self._read_config(path, pid))
+            observation = read_command(command, files, place).adding({"config-file": path})
+        settings = dict(observation.settings)
         for name, setting in settings.items():
-            if setting.path == start.config_file:
+            if setting.path == observation.get("config-file"):
                 settings[name] = replace(setting, path=self.on_host(setting.path) or setting.path)
-        is_whole = bool(start.config_file) or words == command.words
-        return Observation(place, settings, is_whole).adding({DIRECTORY: command.directory})
+        return replace(observation, settings=settings).adding({DIRECTORY: command.directory})
 
     def _read_config(self, path: str, pid: int) -> dict[str, str]:
         if on_host := self.on_host(path):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from requorum.etcd.config.model import ConfigError, MissingFileError, Port, Volume
-from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, line_of, of_word, origin, plain
+from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, given, line_of, of_word, origin, plain
 from requorum.parsing.env_file import Dialect, EnvFileError, variables
 
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
@@ -92,6 +92,11 @@ class Command:
 
     def resolve(self, path: str) -> str:
         return posixpath.normpath(posixpath.join(self.directory, path))
+
+
+def build_command(words: Sequence[str], environment: Mapping[str, str], directory: str) -> Command:
+    variables = {name: Value(given(value)) for name, value in environment.items()}
+    return Command(tuple(map(given, words)), variables, directory or UNKNOWN)
 
 
 @dataclass(slots=True)

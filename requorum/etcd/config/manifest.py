@@ -30,6 +30,7 @@ from requorum.etcd.config.model import (
     variable_of,
 )
 from requorum.etcd.config.traced import UNKNOWN
+from requorum.etcd.config.values import FLAG, expand_in_pod
 from requorum.etcd.versions import capabilities
 from requorum.parsing import pod_manifest
 from requorum.parsing.env_file import Dialect
@@ -44,10 +45,7 @@ UNFORCE_SED = f"/^ *{FORCE_MARK}/{{N;/\\n *{FORCE_ITEM}\\r\\?$/d}}"
 """The sed script that does what `without_force` does."""
 
 _FORCE_LINES = re.compile(rf"^ *{re.escape(FORCE_MARK)}.*\n *{FORCE_ITEM}\r?\n", re.MULTILINE)
-_FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
-_REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
-"""Kubernetes replaces `$(NAME)` by a variable of the container, and `$$` by `$`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,21 +224,18 @@ def _environment(container: yaml.MappingNode) -> dict[str, _Written]:
 
 
 def _expand(text: str, environment: Mapping[str, _Written]) -> str:
-    def value_of(found: re.Match[str]) -> str:
-        return "$" if found[0] == "$$" else environment[found[1]].value if found[1] in environment else found[0]
-
-    return _REFERENCE.sub(value_of, text)
+    return expand_in_pod(text, {name: variable.value for name, variable in environment.items()})
 
 
 def _flags(words: tuple[yaml.Node, ...], environment: Mapping[str, _Written]) -> Iterator[tuple[str, _Written]]:
     """Yield each flag. etcd refuses any other argument, so a flag that no value follows is a boolean one."""
     for word, following in zip(words, (*words[1:], None), strict=False):
-        flag = _FLAG.match(word.value)
+        flag = FLAG.match(word.value)
         if flag is None:
             continue
         if flag[2]:
             value, node, prefix = word.value[flag.end() :], word, flag[0]
-        elif following is not None and not _FLAG.match(following.value):
+        elif following is not None and not FLAG.match(following.value):
             value, node, prefix = following.value, following, ""
         else:
             value, node, prefix = "true", word, f"{flag[0]}="

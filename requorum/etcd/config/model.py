@@ -15,6 +15,8 @@ from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 from urllib.parse import urlsplit
 
+from requorum.etcd.config import values
+from requorum.etcd.config.values import LOCAL_CLIENT_URL, LOCAL_PEER_URL, split_urls
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
@@ -248,7 +250,7 @@ class EtcdConfig:
     @property
     def name(self) -> str:
         """The member's name; etcd uses `default` if it is not set."""
-        return self.get("name") or "default"
+        return self.get("name") or values.DEFAULT_NAME
 
     @property
     def data_dir(self) -> str:
@@ -258,7 +260,7 @@ class EtcdConfig:
 
     @property
     def wal_dir(self) -> str:
-        return self.file("wal-dir").rstrip("/") or f"{self.data_dir}/member/wal"
+        return self.file("wal-dir").rstrip("/") or values.default_wal_dir(self.data_dir)
 
     @property
     def snap_dir(self) -> str:
@@ -318,7 +320,7 @@ class EtcdConfig:
     def _inner_listen_url(self) -> str:
         """Return a URL at which etcd listens for clients inside its container, with loopback for a wildcard."""
         urls = [url for url in split_urls(self.effective("listen-client-urls")) if url.startswith("http")]
-        url = urls[0] if urls else f"http://localhost:{CLIENT_PORT}"
+        url = urls[0] if urls else LOCAL_CLIENT_URL
         return re.sub(r"//(0\.0\.0\.0|\[::\]|localhost):", "//127.0.0.1:", url)
 
     def _inner_client_url(self) -> str:
@@ -390,8 +392,7 @@ class EtcdConfig:
     @property
     def initial_cluster(self) -> tuple[tuple[str, str], ...]:
         """The pairs of name and peer URL in `initial-cluster`, in the order written."""
-        pairs = (item.partition("=") for item in self.effective("initial-cluster").split(",") if item)
-        return tuple((name.strip(), url.strip()) for name, _, url in pairs)
+        return values.parse_initial_cluster(self.effective("initial-cluster"))
 
     @property
     def single_member_cluster(self) -> frozenset[tuple[str, str]]:
@@ -401,15 +402,14 @@ class EtcdConfig:
 
 def defaults_of(config: EtcdConfig) -> dict[str, str]:
     """Return etcd's defaults. The data directory is left out if it is unknown what it is relative to."""
-    peer, client = f"http://localhost:{PEER_PORT}", f"http://localhost:{CLIENT_PORT}"
-    advertised = split_urls(config.get("initial-advertise-peer-urls") or peer)
+    advertised = split_urls(config.get("initial-advertise-peer-urls") or LOCAL_PEER_URL)
     return {
         "name": config.name,
-        **({"data-dir": f"{config.name}.etcd"} if config.working_directory else {}),
-        "listen-peer-urls": peer,
-        "listen-client-urls": client,
-        "initial-advertise-peer-urls": peer,
-        "advertise-client-urls": client,
+        **({"data-dir": values.default_data_dir(config.name)} if config.working_directory else {}),
+        "listen-peer-urls": LOCAL_PEER_URL,
+        "listen-client-urls": LOCAL_CLIENT_URL,
+        "initial-advertise-peer-urls": LOCAL_PEER_URL,
+        "advertise-client-urls": LOCAL_CLIENT_URL,
         "initial-cluster": ",".join(f"{config.name}={url}" for url in advertised),
         "initial-cluster-state": "new",
     }
@@ -451,11 +451,6 @@ def setting_of(variable: str) -> str:
     """Return the setting of an environment variable; empty if the variable is not etcd's."""
     is_etcds = variable.startswith("ETCD_") and variable.isupper()
     return variable.removeprefix("ETCD_").lower().replace("_", "-") if is_etcds else ""
-
-
-def split_urls(value: str) -> tuple[str, ...]:
-    """Return the URLs of a comma-separated list, without trailing slashes."""
-    return tuple(url.strip().rstrip("/") for url in value.split(",") if url.strip())
 
 
 def is_url(text: str) -> bool:

@@ -12,10 +12,10 @@ from requorum.etcd.config.command import Command, Files, Slot, UnfollowedError, 
 from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, NotEtcdError, host_path, setting_of
 from requorum.etcd.config.systemd import Account, Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
+from requorum.etcd.config.values import FLAG
 from requorum.etcd.versions import capabilities
 from requorum.parsing.setting_names import is_setting
 
-_FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
 _MEMBER_SETTINGS = ("data-dir", "config-file", "initial-cluster", *URL_SETTINGS)
 """Only a member has these. A client's container has variables such as `ETCD_ENDPOINTS`."""
 _LAUNCHERS = (
@@ -209,12 +209,12 @@ def read_flags(words: Sequence[Traced], files: Files) -> Iterator[tuple[str, Val
     at = 0
     while at < len(words):
         word, at = words[at], at + 1
-        flag = _FLAG.match(plain(word))
+        flag = FLAG.match(plain(word))
         if flag is None:
             if UNKNOWN in plain(word):
                 raise files.computed(word, "an argument of etcd")
             continue
-        has_next = not flag[2] and at < len(words) and not _FLAG.match(plain(words[at]))
+        has_next = not flag[2] and at < len(words) and not FLAG.match(plain(words[at]))
         value = traced.after(word, flag.end()) if flag[2] else words[at] if has_next else ()
         at += has_next
         value = value if flag[2] or has_next else traced.substitute(word, given("true"))

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from requorum.etcd.config.command import Command, Files, Value
+from requorum.etcd.config.command import Command, Files, Value, build_command
 from requorum.etcd.config.model import ConfigError, MissingFileError
 from requorum.etcd.config.resolve import commands_run_by, etcd_commands
 from requorum.etcd.config.traced import UNKNOWN, Traced, after, given, plain
@@ -45,11 +45,6 @@ class Started:
 class UserCommand(NamedTuple):
     command: Command
     user: str
-
-
-def build_command(words: Sequence[str], environment: Mapping[str, str], directory: str) -> Command:
-    variables = {name: Value(given(value)) for name, value in environment.items()}
-    return Command(tuple(map(given, words)), variables, directory or UNKNOWN)
 
 
 def find_unit(line: str) -> str:

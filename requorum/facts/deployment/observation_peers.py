@@ -1,4 +1,4 @@
-"""What the other members suggest about a member's settings. No I/O.
+"""Apply what the other members suggest about a member's settings to a host. No I/O.
 
 Invariant: a suggestion counts only with evidence from the member's own host. A fence in the wrong directory does not hold.
 """
@@ -9,13 +9,12 @@ import re
 from collections.abc import Collection, Sequence
 
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig, Setting
+from requorum.etcd.config.observation import PROGRAM, USER, Observation
 from requorum.etcd.config.observed import ObservedSource
+from requorum.etcd.config.other_members import MemberValue, generalize, specialize
 from requorum.etcd.config.traced import UNKNOWN
-from requorum.facts.deployment.observation import PROGRAM, USER, Observation
+from requorum.etcd.config.values import PEER_URLS
 from requorum.parsing.urls import host_of
-
-ORIGIN = "the other members"
-PEER_URLS = "initial-advertise-peer-urls"
 
 
 def find_identity(known: Observation, peers: Sequence[EtcdConfig], addresses: Collection[str]) -> dict[str, str]:
@@ -23,7 +22,7 @@ def find_identity(known: Observation, peers: Sequence[EtcdConfig], addresses: Co
     entries = set()
     for peer in peers:
         for name, url in peer.initial_cluster:
-            if name == known.get("name") or (not known.shows("name") and host_of(url) in addresses):
+            if name == known.get("name") or (not known.is_known("name") and host_of(url) in addresses):
                 entries.add((name, url))
     names = {name for name, _ in entries}
     if len(names) != 1 or any(peer.name in names for peer in peers):
@@ -33,24 +32,22 @@ def find_identity(known: Observation, peers: Sequence[EtcdConfig], addresses: Co
 
 def suggest(setting: str, known: Observation, peers: Sequence[EtcdConfig]) -> str | None:
     """Return the value that all the others have, with this member's name and address; None if they differ."""
-    values = {_translate(setting, known, peer) for peer in peers}
-    return values.pop() if len(values) == 1 else None
-
-
-def _translate(setting: str, known: Observation, peer: EtcdConfig) -> str | None:
-    if setting == USER:
-        return peer.source.user if isinstance(peer.source, ObservedSource) else None
-    if setting == PROGRAM:
-        return peer.launch.executable if peer.launch else None
-    theirs = peer.name
-    own = known.get("name")
+    own_label = known.get("name")
     if setting in URL_SETTINGS:
-        theirs = host_of(peer.peer_urls[0]) if peer.peer_urls else ""
-        own = host_of(known.get(PEER_URLS).partition(",")[0])
-    value = peer.effective(setting)
-    if theirs and theirs in value:
-        return re.sub(rf"\b{re.escape(theirs)}\b", lambda _: own, value) if own else None
-    return value
+        own_label = host_of(known.get(PEER_URLS).partition(",")[0])
+    pattern = generalize(setting, [_read_peer(setting, peer) for peer in peers], will_verify=True)
+    value = specialize(pattern, own_label)
+    return None if UNKNOWN in value else value
+
+
+def _read_peer(setting: str, peer: EtcdConfig) -> MemberValue:
+    if setting == USER:
+        return MemberValue("", peer.source.user if isinstance(peer.source, ObservedSource) else UNKNOWN)
+    if setting == PROGRAM:
+        return MemberValue("", peer.launch.executable if peer.launch else UNKNOWN)
+    if setting in URL_SETTINGS:
+        return MemberValue(host_of(peer.peer_urls[0]) if peer.peer_urls else "", peer.effective(setting))
+    return MemberValue(peer.name, peer.effective(setting))
 
 
 def has_same_urls(known: Observation, peers: Sequence[EtcdConfig]) -> bool:

@@ -10,10 +10,10 @@ from requorum import invocation
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
+from requorum.etcd.config.values import parse_flags
 
 GUIDE = "docs/guides/files.md"
 _UNKNOWN = "DATA_DIR"
-_DATA_FLAG = re.compile(r"""(?:^|\s)--?data-dir[= ]+["']?([^\s"';]+)""")
 
 
 def salvage_command(*paths: str) -> str:
@@ -43,12 +43,11 @@ def find_data_dir(created: Created) -> str:
     path = created.environment.get("ETCD_DATA_DIR") or bitnami.DATA_DIR
     if bitnami.ENTRY_SCRIPT in created.words:  # It ignores the variable.
         path = bitnami.DATA_DIR
-    for previous, word in zip(("", *created.words), created.words, strict=False):
-        if previous in ("--data-dir", "-data-dir"):
-            path = word
-        elif word.startswith("--data-dir="):
-            path = word.partition("=")[2]
-        elif in_script := _DATA_FLAG.search(word):
-            path = in_script[1]
-    path = posixpath.normpath(posixpath.join(created.directory or "/", path))
+    path = posixpath.normpath(posixpath.join(created.directory or "/", find_flag(created, "data-dir") or path))
     return "" if "$" in path else host_path(path, created.mounts)
+
+
+def find_flag(created: Created, name: str) -> str:
+    """Return the value of a flag in a container's command, or in a script within it; empty if there is none."""
+    in_script = re.findall(rf"""(?:^|\s)--?{name}[= ]+["']?([^\s"';]+)""", " ".join(created.words))
+    return parse_flags(created.words).get(name) or "".join(in_script[-1:])

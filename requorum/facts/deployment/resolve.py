@@ -27,10 +27,12 @@ from requorum.etcd.config.model import (
     Launch,
     MissingFileError,
     NotEtcdError,
+    variable_of,
 )
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import overlay_for
+from requorum.etcd.config.values import DEFAULT_NAME, PEER_URLS, split_urls
 from requorum.facts.containers import docker as containers
 from requorum.facts.containers.docker import DOCKER, Container
 from requorum.facts.containers.pod_profile import KUBEADM
@@ -46,7 +48,7 @@ from requorum.facts.deployment.discovery_errors import (
     unreadable_file,
 )
 from requorum.facts.deployment.foreign import rootless
-from requorum.facts.deployment.offline import find_data_dir
+from requorum.facts.deployment.offline import find_data_dir, find_flag
 from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Evidence, Problem
@@ -164,17 +166,15 @@ def find_neighbour_data(found: Discovered, conf: EtcdConfig) -> tuple[str, ...]:
         if reading and reading.conf and _is_other_member(reading.conf.name, reading.conf.peer_urls, conf):
             directories.append(reading.conf.data_dir)
     for container in found.containers:
-        name = _find_container_setting(container, "name") or "default"
-        peer_urls = _find_container_setting(container, "initial-advertise-peer-urls")
-        if peer_urls and "$" not in name + peer_urls and _is_other_member(name, peer_urls.split(","), conf):
+        name = _find_container_setting(container, "name") or DEFAULT_NAME
+        peer_urls = _find_container_setting(container, PEER_URLS)
+        if peer_urls and "$" not in name + peer_urls and _is_other_member(name, split_urls(peer_urls), conf):
             directories.append(find_data_dir(container.created))
     return tuple(directory for directory in directories if directory.startswith("/") and directory != conf.data_dir)
 
 
 def _find_container_setting(container: Container, setting: str) -> str:
-    if flag := re.search(rf"""(?:^|\s)--?{setting}[= ]["']?([^\s"']+)""", " ".join(container.created.words)):
-        return flag[1]
-    return container.created.environment.get(f"ETCD_{setting.upper().replace('-', '_')}", "")
+    return find_flag(container.created, setting) or container.created.environment.get(variable_of(setting), "")
 
 
 def _is_other_member(name: str, peer_urls: Sequence[str], conf: EtcdConfig) -> bool:

@@ -9,8 +9,8 @@ import re
 from shlex import quote
 
 from requorum.etcd.config.model import URL_SETTINGS
-from requorum.etcd.config.values import is_true
-from requorum.facts.deployment.observation import DIRECTORY, TLS_FILES, USER, Observation
+from requorum.etcd.config.observation import DIRECTORY, USER, Observation
+from requorum.etcd.config.values import TLS_FILES, default_data_dir, default_wal_dir
 from requorum.facts.deployment.observation_commands import may_switch_user
 from requorum.problems import Problem
 
@@ -44,16 +44,16 @@ def check_start_command(host: str, member: Observation, start: Observation, text
 def _list_differences(member: Observation, start: Observation) -> list[str]:
     names = []
     for name in (*_PATHS, *_SWITCHES):
-        is_comparable = member.shows(name) and start.shows(name)
+        is_comparable = member.is_known(name) and start.is_known(name)
         if name == "data-dir":
-            is_comparable &= bool(start.get(name)) or start.shows("name")
+            is_comparable &= bool(start.get(name)) or start.is_known("name")
         elif name == "wal-dir":  # Its default follows the data directory.
             is_comparable &= bool(member.get(name) or start.get(name))
         if is_comparable and _effective(name, member, member) != _effective(name, start, member):
             names.append(name)
     # Another address may be an edit that Requorum has advised, so only a lost variable counts.
     for name, setting in member.select("name", *URL_SETTINGS).settings.items():
-        if setting.spelling.startswith("ETCD_") and start.shows(name) and not start.get(name):
+        if setting.spelling.startswith("ETCD_") and start.is_known(name) and not start.get(name):
             names.append(name)
     if names and member.get("config-file") and not start.get("config-file"):
         return ["config-file"]
@@ -63,13 +63,13 @@ def _list_differences(member: Observation, start: Observation) -> list[str]:
 def _effective(name: str, source: Observation, member: Observation) -> str:
     """Return the value that etcd would use, so that two spellings of it are equal."""
     if name in _SWITCHES:
-        return "true" if is_true(source.get(name)) else ""
+        return "true" if source.is_on(name) else ""
     if name not in _PATHS:
         return source.get(name)
     if name == "data-dir" and not source.get(name):
-        source = source.adding({name: f"{source.get('name') or 'default'}.etcd"})
+        source = source.adding({name: default_data_dir(source.get("name"))})
     if name == "wal-dir" and not source.get(name):
-        return f"{_effective('data-dir', member, member)}/member/wal"
+        return default_wal_dir(_effective("data-dir", member, member))
     return source.resolve(name, member.get(DIRECTORY)) or source.get(name)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from requorum.etcd.config.model import FORCE_FLAG as FORCE_FLAG
 from requorum.etcd.config.model import EtcdConfig, variable_of
-from requorum.etcd.config.values import is_true
+from requorum.etcd.config.values import is_true, parse_flags
 from requorum.facts.deployment.runtime import FIRST_ARGUMENT, PROXIES, is_workload
 from requorum.parsing.secrets import redact_arguments, redact_assignment
 from requorum.remote.recording import filtered, omitted
@@ -174,21 +174,17 @@ class Process:
     @property
     def forced(self) -> bool:
         """Whether it was started with `--force-new-cluster`, as a flag or a variable."""
-        return self.forced_by_flag or (not self._force_flags() and is_true(self.environ.get(_FORCE_VARIABLE, "")))
+        return self.forced_by_flag if self.has(FORCE_FLAG) else is_true(self.environ.get(_FORCE_VARIABLE, ""))
 
     @property
     def forced_by_flag(self) -> bool:
         """Whether it was forced by a flag, which Requorum uses only in kubeadm's manifest."""
-        return self._force_flags()[-1:] == [True]
+        return is_true(self._flag(FORCE_FLAG))
 
     @property
     def force_setting(self) -> str:
         """The name of the flag or variable that forced it, if `forced` is true."""
         return f"--{FORCE_FLAG}" if self.forced_by_flag else _FORCE_VARIABLE
-
-    def _force_flags(self) -> list[bool]:
-        words = [word.lstrip("-").partition("=") for word in self.argv if word.startswith("-")]
-        return [not equals or is_true(value) for name, equals, value in words if name == FORCE_FLAG]
 
     def belongs_to(self, unit: str) -> bool:
         """Return whether it runs in this systemd unit. True if its cgroup is unknown."""
@@ -196,7 +192,7 @@ class Process:
 
     def has(self, flag: str) -> bool:
         """Return whether it has a flag, given without dashes, with any value."""
-        return any(word.startswith("-") and word.lstrip("-").partition("=")[0] == flag for word in self.argv)
+        return flag in parse_flags(self.argv)
 
     @property
     def unit(self) -> str:
@@ -222,13 +218,7 @@ class Process:
         return self._flag("config-file") or self.environ.get("ETCD_CONFIG_FILE", "")
 
     def _flag(self, flag: str) -> str:
-        for index, word in enumerate(self.argv):
-            name, equals, value = word.lstrip("-").partition("=")
-            if word.startswith("-") and name == flag:
-                following = self.argv[index + 1] if index + 1 < len(self.argv) else "--"
-                is_boolean = following.startswith("-") and not following[1:].isdigit()
-                return value if equals else "true" if is_boolean else following
-        return ""
+        return parse_flags(self.argv).get(flag, "")
 
 
 def parse(output: str) -> tuple[Process, ...]:

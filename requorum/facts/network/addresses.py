@@ -9,7 +9,8 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig, split_urls
+from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
+from requorum.etcd.config.values import split_urls
 from requorum.facts.shell import NAMES
 
 OWN_ADDRESSES = (

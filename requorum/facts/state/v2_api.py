@@ -7,7 +7,6 @@ Source: etcd's etcdctl/ctlv2, 3.2 to 3.5. etcd 3.2 and 3.3 serve the v2 API by d
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from requorum import bundle
@@ -155,20 +154,16 @@ def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], ver
     can = capabilities(version)
     if not can.has_v2:
         return False
-    for process in processes:
-        if process.has_arguments and not process.config_file:
-            return _enabled(" ".join(process.argv), process.environ, by_default=can.v2_by_default)
-    if conf.launch is not None:
-        return is_true(conf.get("enable-v2")) if conf.get("enable-v2") else can.v2_by_default
-    return _enabled(unit.exec_start, conf.environment, by_default=can.v2_by_default)
-
-
-def _enabled(command_line: str, variables: Mapping[str, str], *, by_default: bool) -> bool:
-    flags = _FLAG.findall(command_line)
-    if flags:
-        return not flags[-1] or is_true(flags[-1])
-    variable = variables.get("ETCD_ENABLE_V2", "")
-    return is_true(variable) if variable else by_default
+    running = [process for process in processes if process.has_arguments and not process.config_file]
+    if running:
+        value = running[0].setting("enable-v2")
+    elif conf.launch is not None:
+        value = conf.get("enable-v2")
+    elif flags := _FLAG.findall(unit.exec_start):
+        value = flags[-1] or "true"
+    else:
+        value = conf.environment.get("ETCD_ENABLE_V2", "")
+    return is_true(value) if value else can.v2_by_default
 
 
 def parse(output: str) -> V2:

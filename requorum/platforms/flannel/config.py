@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
+from requorum.etcd.config.values import parse_flags
 from requorum.parsing.env_file import Assignment, EnvFileError, edit, variables
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
@@ -75,7 +76,7 @@ def parse(text: str) -> FlanneldConf | None:
     except EnvFileError as error:
         raise FlanneldConfError(str(error)) from None
     options = found.get(_OPTIONS)
-    flags = _flags(options.value if options else "")
+    flags = parse_flags(options.value.split() if options else ())
     if _WITHOUT_ETCD in flags and flags[_WITHOUT_ETCD] != "false":
         return None
     for flag, variable in _OVERRIDING_FLAGS.items():
@@ -113,18 +114,6 @@ def parse(text: str) -> FlanneldConf | None:
 
 def _first(found: dict[str, Assignment], names: Sequence[str]) -> Assignment | None:
     return next((found[name] for name in names if name in found and found[name].value), None)
-
-
-def _flags(options: str) -> dict[str, str]:
-    """Parse flags as Go does: one or two dashes, with the value after an equals sign or in the next argument."""
-    found: dict[str, str] = {}
-    arguments = options.split()
-    for at, argument in enumerate(arguments):
-        if argument.startswith("-"):
-            name, equals, value = argument.lstrip("-").partition("=")
-            after = arguments[at + 1] if at + 1 < len(arguments) and not arguments[at + 1].startswith("-") else ""
-            found[name] = value if equals else after
-    return found
 
 
 def _error(line: int, expected: str, found: str) -> FlanneldConfError:

@@ -25,8 +25,8 @@ from requorum.statefulset.facts.launch import (
 )
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import Pod, Workload
-from requorum.statefulset.facts.observations import Observation, specialize
-from requorum.statefulset.facts.settings import DEFAULTS, POD_IP, Json, Source
+from requorum.statefulset.facts.observations import PodObservation, Source, apply_patterns
+from requorum.statefulset.facts.settings import DEFAULTS, POD_IP, Json, parse_settings
 from requorum.statefulset.facts.volume import Volume
 from requorum.threads import map_concurrently
 
@@ -43,7 +43,7 @@ class Observer:
     def __init__(self, kubectl: Kubectl, temporary: TemporaryPods | None) -> None:
         self._kubectl = kubectl
         self._temporary = temporary
-        self._seen: dict[tuple[Source, str], Observation] = {}
+        self._seen: dict[tuple[str, str], PodObservation] = {}
         self._entered: set[tuple[str, int]] = set()
         self._inside_template: dict[str, Inside | None] = {}
         self.obstacle = ""
@@ -92,21 +92,13 @@ class Observer:
         for name in names:
             if inside:
                 launch = read_launch(workload.container, workload.pod_fields(name), inside)
-                observed.append(
-                    Observation(
-                        Source.TEMPORARY_POD,
-                        name,
-                        launch.values,
-                        workload.revision,
-                        variables=launch.variables,
-                        is_followed=launch.is_followed,
-                    )
-                )
+                observed.append(replace(launch, origin=Source.TEMPORARY_POD, member=name, revision=workload.revision))
             if marker and name in marker.settings:
-                observed.append(Observation(Source.MARKER, name, marker.settings[name], marker.template))
+                stored = parse_settings(marker.settings[name])
+                observed.append(PodObservation(Source.MARKER, stored, member=name, revision=marker.template))
             # What was saved for another template is good enough to ask a member, but not to change its data.
             if saved and (saved.revision == workload.revision or self._temporary is None):
-                observed.append(Observation(Source.SAVED, name, specialize(saved.settings, name)))
+                observed.append(apply_patterns(Source.SAVED, saved.settings, name))
         return replace(workload, observed=tuple(observed))
 
     def _observe_pod(self, workload: Workload, pod: Pod) -> None:
@@ -114,16 +106,15 @@ class Observer:
         values = read_logged(parse_last_start(log.text))
         if log.status and pod.restarts and "data-dir" not in values:
             values = read_logged(parse_last_start(self._kubectl.read_log_start(pod, previous=True).text)) | values
-        self._add(Source.LOG, pod, values)
+        self._add(pod, PodObservation(Source.LOG, parse_settings(values)))
 
         is_new = (pod.uid, pod.restarts) not in self._entered
         if log.is_success and pod.is_running and is_new and not workload.shows_all_settings:
             self._entered.add((pod.uid, pod.restarts))
             fields = workload.pod_fields(pod.name, pod)
             if inside := _read_inside(partial(self._run_in_member, pod), pod.container, fields):
-                launch = read_launch(pod.container, fields, inside)
-                self._add(Source.CONTAINER, pod, launch.values, launch.variables)
-                self._add(Source.PROCESS, pod, read_process(inside).values)
+                self._add(pod, replace(read_launch(pod.container, fields, inside), origin=Source.CONTAINER))
+                self._add(pod, read_process(inside))
 
     def _run_in_member(self, pod: Pod, *arguments: str) -> list[str]:
         words = [
@@ -140,20 +131,20 @@ class Observer:
         shown = f"kubectl exec {pod.name}: read etcd's settings"
         return self._kubectl.attempt([*words, *arguments], host=pod.name, shown=shown).stdout.split("\n")
 
-    def _add(
-        self, source: Source, pod: Pod, values: Mapping[str, str], variables: frozenset[str] = frozenset()
-    ) -> None:
+    def _add(self, pod: Pod, seen: PodObservation) -> None:
+        values = seen.values
         if pod.address:
             address = re.compile(rf"(?<![\w.]){re.escape(pod.address)}(?![\w.])")
             values = {flag: address.sub(POD_IP, value) for flag, value in values.items()}
-        if values or variables:
+        if values or seen.variables:
             written = read_manifest(pod.container, {"metadata.name": pod.name}).values
             own = frozenset(flag for flag, value in written.items() if value and value == values.get(flag))
-            self._seen[source, pod.name] = Observation(source, pod.name, values, pod.revision, pod.uid, variables, own)
+            seen = replace(seen, settings=parse_settings(values), from_manifest=own)
+            self._seen[seen.origin, pod.name] = replace(seen, member=pod.name, revision=pod.revision, pod_uid=pod.uid)
 
     def _add_data(self, name: str, values: Mapping[str, str]) -> None:
-        earlier = self._seen.get((Source.DATA, name), Observation(Source.DATA, name, {}))
-        self._seen[Source.DATA, name] = replace(earlier, values={**earlier.values, **values})
+        earlier = self._seen.get((Source.DATA, name), PodObservation(Source.DATA, member=name))
+        self._seen[Source.DATA, name] = replace(earlier, settings={**earlier.settings, **parse_settings(values)})
 
 
 def _read_inside(run: Callable[..., list[str]], container: Json, fields: Mapping[str, str]) -> Inside | None:

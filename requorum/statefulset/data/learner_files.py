@@ -13,6 +13,7 @@ import posixpath
 from pathlib import Path
 from typing import Any
 
+from requorum.etcd.config.values import LOCAL_PEER_URL, PEER_URLS, split_urls
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import encode, encode_field
@@ -20,23 +21,22 @@ from requorum.etcd.storage.wal import sandbox_log
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.facts.state.api import MemberList
 from requorum.statefulset.facts.objects import Workload
-from requorum.statefulset.facts.settings import LOCAL_PEER_URL, Source
+from requorum.statefulset.facts.observations import Source
 from requorum.statefulset.facts.survey import Replica
 
 _VOTERS = 1
 _LEARNERS = 2
-_ADVERTISED = "initial-advertise-peer-urls"
 
 
 def is_misadvertised(workload: Workload, name: str, cluster: MemberList) -> bool:
     """Return whether a pod's voter is known to advertise a peer URL that the member list does not have for it."""
     settings = workload.settings(name)
-    advertised = settings.get(_ADVERTISED)
+    advertised = settings.get(PEER_URLS)
     for observation in workload.observed:
-        is_own_start = observation.member == name and observation.source in (Source.LOG, Source.PROCESS)
-        if is_own_start and observation.values.get(_ADVERTISED) == "":  # A script may give it only at the first start.
+        is_own_start = observation.member == name and observation.origin in (Source.LOG, Source.PROCESS)
+        if is_own_start and observation.written(PEER_URLS) == "":  # A script may give it only at the first start.
             advertised = LOCAL_PEER_URL
-    urls = set(filter(None, advertised.split(",")))
+    urls = set(split_urls(advertised))
     entries = filter(Replica(name, settings).is_listed_as, cluster.voters)
     return any(not urls.issubset(member.peer_urls) for member in entries)
 

@@ -31,7 +31,7 @@ def list_certificate_files(settings: Settings, *, has_peers: bool) -> dict[str, 
     paths = {}
     for pair in pairs:
         for setting in (pair.cert, pair.ca):
-            if settings.values.get(setting):
+            if settings.written(setting):
                 paths[setting] = settings.get(setting)
     return paths
 

@@ -9,30 +9,30 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 
-from requorum.etcd.config import bitnami, traced, yaml_file
-from requorum.etcd.config.command import Command, Files, Value
-from requorum.etcd.config.model import ConfigError, MissingFileError, setting_of, variable_of
-from requorum.etcd.config.resolve import drop_computed, etcd_commands, read_flags
+from requorum.etcd.config import bitnami, traced
+from requorum.etcd.config.command import Command, Files, build_command
+from requorum.etcd.config.model import FORCE_FLAG, ConfigError, MissingFileError, variable_of
+from requorum.etcd.config.observation import Observation, agree, read_command
+from requorum.etcd.config.resolve import etcd_commands
 from requorum.etcd.config.shell import SHELLS
 from requorum.etcd.config.start_log import LoggedStart
-from requorum.etcd.config.values import is_off
+from requorum.etcd.config.traced import UNKNOWN
+from requorum.etcd.config.values import LOCAL_PEER_URL, default_data_dir, expand_in_pod, is_off
 from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.statefulset.facts.observations import PodObservation, Source
 from requorum.statefulset.facts.settings import (
     BIN_DIR,
     BITNAMI_VOLUME,
     BOOTSTRAP_FLAGS,
     DEFAULTS,
-    FORCE,
-    LOCAL_PEER_URL,
     POD_IP,
-    UNKNOWN,
     Json,
+    parse_settings,
 )
 
-_KUBERNETES_REFERENCE = re.compile(r"\$\$|\$\(([\w.-]+)\)")
 _ANY_REFERENCE = re.compile(r"\$[({]?([A-Za-z_]\w*)")
 _COMMENT = re.compile("#.*")
-_FORCE_SETTING = re.compile(rf"""(?:-{FORCE}(?![\w-])|\b{variable_of(FORCE)}(?==))(=["']?([\w$]*))?""")
+_FORCE_SETTING = re.compile(rf"""(?:-{FORCE_FLAG}(?![\w-])|\b{variable_of(FORCE_FLAG)}(?==))(=["']?([\w$]*))?""")
 _ADDRESS = "\1"
 """Stands for the pod's address while a script is followed. A dollar sign would be expanded there."""
 _OF_OTHER_PROGRAMS = re.compile("ETCD_DISASTER_RECOVERY|ETCDCTL_(?!USER|PASSWORD).+")
@@ -40,25 +40,14 @@ _OF_OTHER_PROGRAMS = re.compile("ETCD_DISASTER_RECOVERY|ETCDCTL_(?!USER|PASSWORD
 
 @dataclass(frozen=True)
 class Inside:
-    """What was read in a container. A variable whose value was not fetched has `traced.UNKNOWN`."""
+    """What was read in a container. A variable whose value was not fetched has `UNKNOWN`."""
 
     environment: Mapping[str, str]
     files: Mapping[str, str] = field(default_factory=dict)
-    directory: str = traced.UNKNOWN
+    directory: str = UNKNOWN
     arguments: Sequence[str] = ()
     """Those of the running etcd, if there is one."""
     etcd_environment: Mapping[str, str] = field(default_factory=dict)
-
-
-@dataclass(frozen=True)
-class Launch:
-    values: Mapping[str, str]
-    """A setting is absent if nothing shows it, and empty if it is known not to be set."""
-    variables: frozenset[str] = frozenset()
-    inputs: frozenset[str] = frozenset()
-    """The paths of the files and the names of the variables that the values may depend on."""
-    is_followed: bool = False
-    """The command was followed all the way to etcd, with every file that it reads."""
 
 
 def describe_pod(metadata: Json, name: str, namespace: str) -> dict[str, str]:
@@ -72,17 +61,17 @@ def describe_pod(metadata: Json, name: str, namespace: str) -> dict[str, str]:
     return fields
 
 
-def read_manifest(container: Json, fields: Mapping[str, str]) -> Launch:
+def read_manifest(container: Json, fields: Mapping[str, str]) -> PodObservation:
     """Return what a container's manifest alone shows."""
     return _read_serialized(json.dumps([container, fields]))
 
 
 @lru_cache(maxsize=64)
-def _read_serialized(arguments: str) -> Launch:
+def _read_serialized(arguments: str) -> PodObservation:
     return read_launch(*json.loads(arguments))
 
 
-def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | None = None) -> Launch:
+def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | None = None) -> PodObservation:
     """Return the settings with which a container starts etcd."""
     environment = _read_environment(container, fields, inside)
     has_hidden_variables = inside is None and bool(container.get("envFrom"))
@@ -90,40 +79,41 @@ def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | Non
     words = [*container.get("command", ()), *container.get("args", ())]
     files = Files(inside.files if inside else {}, hostname=fields["metadata.name"])
     referenced = set(_ANY_REFERENCE.findall(" ".join([json.dumps(container), *files.texts.values()])))
-    words = [_expand(word, environment) for word in words]
+    words = [expand_in_pod(word, environment) for word in words]
     if inside is None:  # The image may set these.
-        environment = dict.fromkeys(referenced, traced.UNKNOWN) | environment
+        environment = dict.fromkeys(referenced, UNKNOWN) | environment
 
-    directory = container.get("workingDir") or (inside.directory if inside else traced.UNKNOWN)
-    if starts := _find_starts(_command(words, environment, directory), files):
+    directory = container.get("workingDir") or (inside.directory if inside else UNKNOWN)
+    if starts := _find_starts(build_command(words, environment, directory), files):
         values = _agree([_read_start(start, files, is_whole=not has_hidden_variables) for start in starts])
     else:
         values = _read_opaque(container, words, environment, files, has_hidden_variables=has_hidden_variables)
     for name, value in environment.items():
         if name in variables and _OF_OTHER_PROGRAMS.fullmatch(name):
-            values[name.removeprefix("ETCD_").lower().replace("_", "-")] = _publish(value)
-    return Launch(
-        values,
-        variables,
-        frozenset({*referenced, *files.absent, *files.used}),
+            values[name.removeprefix("ETCD_").lower().replace("_", "-")] = value.replace(_ADDRESS, POD_IP)
+    return PodObservation(
+        Source.TEMPLATE,
+        parse_settings(values),
+        variables=variables,
+        inputs=frozenset({*referenced, *files.absent, *files.used}),
         is_followed=bool(starts) and not files.absent,
     )
 
 
-def read_process(inside: Inside) -> Launch:
+def read_process(inside: Inside) -> PodObservation:
     """Return the settings of the etcd that runs in a container."""
     if not inside.arguments:
-        return Launch({})
+        return PodObservation(Source.PROCESS)
     files = Files(inside.files)
-    values = _read_start(_command(inside.arguments, inside.etcd_environment, traced.UNKNOWN), files, is_whole=True)
-    return Launch(values, inputs=frozenset({*files.absent, *files.used}))
+    values = _read_start(build_command(inside.arguments, inside.etcd_environment, UNKNOWN), files, is_whole=True)
+    return PodObservation(Source.PROCESS, parse_settings(values), inputs=frozenset({*files.absent, *files.used}))
 
 
 def read_logged(start: LoggedStart) -> dict[str, str]:
     """Return the settings that a start has logged."""
     values = {}
     if not start.has_config_file:
-        command = _command(start.arguments or ["etcd"], start.variables, traced.UNKNOWN)
+        command = build_command(start.arguments or ["etcd"], start.variables, UNKNOWN)
         values = _read_start(command, Files({}), is_whole=bool(start.arguments))
     for flag, value in start.effective.items():
         is_relative = flag.endswith(("-dir", "-file")) and value and not value.startswith("/")
@@ -137,7 +127,8 @@ def expand_references(text: str, container: Json, fields: Mapping[str, str]) -> 
     """Replace `$NAME`, `${NAME}` and `$(NAME)` with the container's variables."""
     environment = {"hostname": fields["metadata.name"]} | _read_environment(container, fields, None)
     reference = re.compile(r"\$\((\w+)\)|\$\{(\w+)\}|\$(\w+)")
-    return _publish(reference.sub(lambda match: environment.get("".join(match.groups("")), traced.UNKNOWN), text))
+    expanded = reference.sub(lambda match: environment.get("".join(match.groups("")), UNKNOWN), text)
+    return expanded.replace(_ADDRESS, POD_IP)
 
 
 def _read_environment(container: Json, fields: Mapping[str, str], inside: Inside | None) -> dict[str, str]:
@@ -147,23 +138,13 @@ def _read_environment(container: Json, fields: Mapping[str, str], inside: Inside
     for entry in container.get("env", ()):
         source = entry.get("valueFrom", {})
         if "fieldRef" in source:
-            value = fields.get(source["fieldRef"]["fieldPath"], traced.UNKNOWN)
+            value = fields.get(source["fieldRef"]["fieldPath"], UNKNOWN)
         elif source:
-            value = seen.get(entry["name"], "" if inside else traced.UNKNOWN)
+            value = seen.get(entry["name"], "" if inside else UNKNOWN)
         else:
-            value = _expand(entry.get("value", ""), environment)
+            value = expand_in_pod(entry.get("value", ""), environment)
         environment[entry["name"]] = value
     return environment
-
-
-def _expand(text: str, environment: Mapping[str, str]) -> str:
-    """Kubernetes leaves a reference to a variable that it does not know, and turns `$$` into `$`."""
-    return _KUBERNETES_REFERENCE.sub(lambda match: environment.get(match[1], match[0]) if match[1] else "$", text)
-
-
-def _command(words: Sequence[str], environment: Mapping[str, str], directory: str) -> Command:
-    variables = {name: Value(traced.given(value)) for name, value in environment.items()}
-    return Command(tuple(map(traced.given, words)), variables, directory)
 
 
 def _find_starts(command: Command, files: Files) -> list[Command]:
@@ -197,8 +178,8 @@ def _read_opaque(
         is_whole = not has_file and not has_hidden_variables
     flags = list(words)
     if any(map(_may_set_force, words)):
-        flags.append(f"--{FORCE}=true")
-    return _read_start(_command(["etcd", *flags], environment, traced.UNKNOWN), files, is_whole=is_whole)
+        flags.append(f"--{FORCE_FLAG}=true")
+    return _read_start(build_command(["etcd", *flags], environment, UNKNOWN), files, is_whole=is_whole)
 
 
 def _may_set_force(script: str) -> bool:
@@ -211,47 +192,28 @@ def _may_set_force(script: str) -> bool:
 
 
 def _read_start(command: Command, files: Files, *, is_whole: bool) -> dict[str, str]:
-    """Apply etcd's precedence. If the `command` is whole, a setting that it lacks has its default."""
-    words = drop_computed(command.words[1:])
-    is_whole = is_whole and len(words) == len(command.words) - 1
-    given = {setting_of(name): value for name, value in command.environment.items()}
-    given |= dict(read_flags(words, files))
-    if reference := traced.plain(given.get("config-file", Value(())).text):
-        path = command.resolve(reference)
-        try:
-            given = yaml_file.read_settings(path, files.load(path, (), optional=True) or "")
-            is_whole = True
-        except ConfigError:
-            given = {}
-            is_whole = False
-
-    values = dict(DEFAULTS) if is_whole else {}
-    for flag, value in given.items():
-        text = traced.plain(value.text)
+    """Return the settings that may be recorded. If the `command` is whole, a setting that it lacks has its default."""
+    start = read_command(command, files)
+    has_defaults = start.is_whole and (is_whole or start.get("config-file"))
+    values = dict(DEFAULTS) if has_defaults else {}
+    for flag, text in start.values.items():
         if text and (flag in DEFAULTS or flag in HARMLESS_SETTINGS):
             values[flag] = command.resolve(text) if flag.endswith(("-dir", "-file")) else text
     if values.get("data-dir") == "":
-        values["data-dir"] = command.resolve(f"{values['name']}.etcd")
+        values["data-dir"] = command.resolve(default_data_dir(values["name"]))
     if (program := traced.plain(command.words[0])).startswith("/"):
         values[BIN_DIR] = posixpath.dirname(program)
-    return {flag: _publish(value) for flag, value in values.items()}
+    return {flag: value.replace(_ADDRESS, POD_IP) for flag, value in values.items()}
 
 
-def _agree(branches: Sequence[Mapping[str, str]]) -> dict[str, str]:
-    """A script may start etcd in several ways. A setting on which they differ is unknown."""
-    values = {}
-    for flag in {flag for branch in branches for flag in branch}:
-        options = {branch.get(flag, UNKNOWN) for branch in branches}
-        if flag in BOOTSTRAP_FLAGS and len(options) > 1:
-            options.discard("")
-        if flag == FORCE and any("$" not in option and not is_off(option) for option in options):
-            options = {"true"}  # One forced start is enough to split the cluster.
-        values[flag] = options.pop() if len(options) == 1 else UNKNOWN
+def _agree(starts: Sequence[Mapping[str, str]]) -> dict[str, str]:
+    """A script may give the bootstrap settings only to the first start."""
+    branches = [Observation(settings=parse_settings(values)) for values in starts]
+    values = agree(branches).values
+    for flag in BOOTSTRAP_FLAGS:
+        if flag in values and (giving := [branch for branch in branches if branch.written(flag)]):
+            values[flag] = agree(giving).written(flag)
     return values
-
-
-def _publish(value: str) -> str:
-    return value.replace(traced.UNKNOWN, UNKNOWN).replace(_ADDRESS, POD_IP)
 
 
 def parse_inside(output: Sequence[str]) -> Inside | None:
@@ -261,12 +223,12 @@ def parse_inside(output: Sequence[str]) -> Inside | None:
     environments: dict[str, dict[str, str]] = {"env": {}, "etcd-env": {}}
     files = {}
     arguments = []
-    directory = traced.UNKNOWN
+    directory = UNKNOWN
     for line in output:
         kind, _, text = line.replace("\1", "\n").partition(" ")
         if kind in environments:
             name, has_value, value = text.partition("=")
-            environments[kind][name] = value if has_value else traced.UNKNOWN
+            environments[kind][name] = value if has_value else UNKNOWN
         elif kind == "argument":
             arguments.append(text)
         elif kind == "directory":

@@ -8,12 +8,13 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from requorum.etcd.config.values import parse_initial_cluster
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.annotations import parse_annotation
 from requorum.statefulset.facts.fence import FENCE, Fence
 from requorum.statefulset.facts.launch import describe_pod, expand_references, read_manifest
-from requorum.statefulset.facts.observations import Observation, combine
-from requorum.statefulset.facts.settings import BIN_DIR, DEFAULTS, Json, Settings, Source
+from requorum.statefulset.facts.observations import PodObservation, Source, find_settings
+from requorum.statefulset.facts.settings import BIN_DIR, DEFAULTS, Json, Settings, parse_settings
 
 OWNER_LABEL = "requorum/statefulset"
 """Marks Requorum's own pods. Its value is the name of the StatefulSet."""
@@ -204,7 +205,7 @@ class Workload(KubernetesObject):
     """The StatefulSet."""
 
     target: Target
-    observed: tuple[Observation, ...] = field(default=(), repr=False)
+    observed: tuple[PodObservation, ...] = field(default=(), repr=False)
     """What is known about the members' settings, beyond the manifest."""
     has_login_certificate: bool = False
 
@@ -266,7 +267,7 @@ class Workload(KubernetesObject):
     def initial_size(self) -> int:
         """How many of the pods `initial-cluster` lists."""
         [first] = self.pod_names(1)
-        listed = self.settings(first).initial_cluster
+        listed = dict(parse_initial_cluster(self.settings(first).get("initial-cluster")))
         return sum(self.settings(name).name in listed for name in self.pod_names(len(listed)))
 
     def settings(self, name: str, pod: Pod | None = None) -> Settings:
@@ -274,17 +275,16 @@ class Workload(KubernetesObject):
         container = pod.container if pod else self.container
         revision = pod.revision if pod else self.revision
         fields = self.pod_fields(name, pod)
-        launch = read_manifest(container, fields)
         given = {flag: expand_references(text, container, fields) for flag, text in self.target.settings.items()}
         observed = [
-            Observation(Source.INVENTORY, name, given),
-            Observation(Source.TEMPLATE, name, launch.values, revision, variables=launch.variables),
+            PodObservation(Source.INVENTORY, parse_settings(given), member=name),
+            replace(read_manifest(container, fields), member=name, revision=revision),
             *self.observed,
         ]
         if pod is None:
-            settings = combine(observed, name, revision, pod_uid="", address="")
+            settings = find_settings(observed, name, revision, pod_uid="", address="")
         else:
-            settings = combine(observed, name, revision, pod.uid, pod.address)
+            settings = find_settings(observed, name, revision, pod.uid, pod.address)
         return replace(settings, prefers_tls=self.has_login_certificate or "ETCDCTL_CERT" in settings.variables)
 
     def pod_fields(self, name: str, pod: Pod | None = None) -> dict[str, str]:
@@ -304,11 +304,10 @@ class Workload(KubernetesObject):
         shown = replace(self, observed=()).settings(name)
         learned = {}
         for flag in (*DEFAULTS, BIN_DIR):
-            if settings.is_known(flag) and settings.values[flag] != shown.values.get(flag):
-                learned[flag] = settings.values[flag]
-        if (
-            shown.is_known("quota-backend-bytes") and shown.quota == settings.quota
-        ):  # etcd logs its default as a number.
+            if settings.is_known(flag) and settings.written(flag) != shown.written(flag):
+                learned[flag] = settings.render(flag)
+        # etcd logs its default quota as a number.
+        if shown.is_known("quota-backend-bytes") and shown.quota == settings.quota:
             learned.pop("quota-backend-bytes", None)
         return learned
 

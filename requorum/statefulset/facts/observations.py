@@ -1,89 +1,105 @@
-"""Combine what several sources say about a member's settings.
+"""The sources of a pod's settings, and their ranking.
 
-Invariant: a setting is its default only if some source shows that it is not set. Otherwise it is unknown.
 What etcd has really used comes before what the template suggests, provided that its pod was made from that template.
 """
 
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
-from requorum.statefulset.facts.settings import (
-    BOOTSTRAP_FLAGS,
-    DEFAULTS,
-    FORCE,
-    POD_IP,
-    POD_NAME,
-    UNKNOWN,
-    Settings,
-    Source,
-)
+from requorum.etcd.config import other_members
+from requorum.etcd.config.model import FORCE_FLAG
+from requorum.etcd.config.observation import Observation, combine
+from requorum.etcd.config.other_members import MemberValue, generalize, specialize
+from requorum.etcd.config.traced import UNKNOWN
+from requorum.etcd.config.values import IDENTITY
+from requorum.statefulset.facts.settings import BOOTSTRAP_FLAGS, POD_IP, Settings, parse_settings
+
+
+class Source:
+    """The origins of a pod's settings."""
+
+    INVENTORY = "the inventory"
+    LOG = "etcd's log"
+    PROCESS = "etcd's process"
+    MARKER = "the marker"
+    TEMPORARY_POD = "a pod with the template's variables and mounts"
+    CONTAINER = "the container's variables and files"
+    TEMPLATE = "the pod template"
+    DATA = "the member's data"
+    SAVED = "what `init` has saved"
+
 
 _OF_A_START = (Source.LOG, Source.PROCESS, Source.MARKER)
 _OF_THE_TEMPLATE = (Source.TEMPORARY_POD, Source.CONTAINER, Source.TEMPLATE)
-_KNOWN = 3
-_IDENTITY = ("name", "initial-advertise-peer-urls")
 
 
-@dataclass(frozen=True)
-class Observation:
-    source: Source
-    member: str
-    values: Mapping[str, str] = field(repr=False)
+@dataclass(frozen=True, kw_only=True)
+class PodObservation(Observation):
+    member: str = ""
     revision: str = ""
     """That of the template from which the observed pod was made."""
     pod_uid: str = ""
     variables: frozenset[str] = frozenset()
+    inputs: frozenset[str] = frozenset()
+    """The paths of the files and the names of the variables that the values may depend on."""
     from_manifest: frozenset[str] = frozenset()
     """The settings that the observed pod's own manifest has set."""
     is_followed: bool = False
-    """See `Launch.is_followed`."""
+    """The command was followed all the way to etcd, with every file that it reads."""
 
 
-def combine(observed: Iterable[Observation], member: str, revision: str, pod_uid: str, address: str) -> Settings:
+def find_settings(
+    observed: Sequence[PodObservation], member: str, revision: str, pod_uid: str, address: str
+) -> Settings:
     """Return the settings of a member's pod from some revision of the template. A future pod has no UID or address."""
-    ordered = sorted(observed, key=lambda observation: list(Source).index(observation.source))
-    current = [observation for observation in ordered if observation.revision == revision]
-    earlier = [_select_lasting(observation) for observation in ordered if observation.revision != revision]
-    starts = _with_other_members(current, member, _OF_A_START)
+    current = [observation for observation in observed if observation.revision == revision]
+    earlier = [_select_lasting(observation) for observation in observed if observation.revision != revision]
     template = _select(current, member, _OF_THE_TEMPLATE)
     ranked = [
-        *_select(ordered, member, [Source.INVENTORY]),
-        *(start for start in starts if pod_uid and start.pod_uid == pod_uid),
+        *_select(observed, member, [Source.INVENTORY]),
+        *(start for start in _select(current, member, _OF_A_START) if pod_uid and start.pod_uid == pod_uid),
         *map(_select_changeable, template),
-        *starts,
+        *_with_other_members(current, member, _OF_A_START),
         *template,
         *_with_other_members(earlier, member, _OF_A_START),
-        *_with_other_members(ordered, member, [Source.DATA]),
-        *_select(ordered, member, [Source.SAVED]),
+        *_with_other_members(observed, member, [Source.DATA]),
+        *_select(observed, member, [Source.SAVED]),
     ]
-
-    values = dict.fromkeys(DEFAULTS, UNKNOWN)
-    sources: dict[str, Source] = {}
-    for observation in ranked:
-        for flag, written in observation.values.items():
-            value = written.replace(POD_IP, address or POD_IP)
-            if flag not in sources or _certainty(flag, value) > _certainty(flag, values[flag]):
-                values[flag] = value
-                sources[flag] = observation.source
+    known = combine([_apply_to_pod(observation, address) for observation in ranked])
+    settings = dict(known.settings)
+    for flag in BOOTSTRAP_FLAGS:  # These are not set only if no source has any sign of them.
+        if flag not in settings and any(observation.written(flag) == "" for observation in ranked):
+            settings |= parse_settings({flag: ""})
     variables = frozenset(name for observation in template for name in observation.variables)
-    return Settings(values, variables, sources)
+    return Settings(known.origin, settings, variables=variables)
 
 
-def find_pending_changes(observed: Sequence[Observation], member: str, settings: Settings) -> dict[str, str]:
+def _apply_to_pod(observation: Observation, address: str) -> Observation:
+    """Fill in the pod's address. A listener is of use without it."""
+    values = {}
+    for flag, value in observation.values.items():
+        if value or flag not in BOOTSTRAP_FLAGS:
+            without_address = POD_IP if flag == "listen-client-urls" else UNKNOWN
+            values[flag] = value.replace(POD_IP, address or without_address)
+    return Observation(observation.origin).adding(values)
+
+
+def find_pending_changes(observed: Sequence[PodObservation], member: str, settings: Settings) -> dict[str, str]:
     """Return the directories and the identity that a changed ConfigMap or Secret would give a member's next pod."""
     containers = _select(observed, member, [Source.CONTAINER])
     changes = {}
     for future in _select(observed, member, [Source.TEMPORARY_POD]):
-        for flag in ("data-dir", "wal-dir", *_IDENTITY):
-            value = future.values.get(flag, UNKNOWN)
-            if _certainty(flag, value) < _KNOWN or settings.sources.get(flag) is Source.INVENTORY:
+        next_pod = _apply_to_pod(future, "")
+        for flag in ("data-dir", "wal-dir", *IDENTITY):
+            is_given = flag in settings.settings and settings.settings[flag].path == Source.INVENTORY
+            if is_given or not next_pod.is_known(flag):
                 continue
+            value = next_pod.get(flag)
             has_changed = any(container.values.get(flag, value) != value for container in containers)
-            if (future.is_followed or has_changed) and _parts(value) != _parts(settings.values[flag]):
+            if (future.is_followed or has_changed) and _parts(value) != _parts(settings.written(flag)):
                 changes[flag] = value
     return changes
 
@@ -92,66 +108,47 @@ def _parts(value: str) -> set[str]:
     return {posixpath.normpath(part) for part in value.split(",")}
 
 
-def _certainty(flag: str, value: str) -> int:
-    if flag in BOOTSTRAP_FLAGS and not value:  # A member with data may be started without these.
-        return 0
-    if "$" not in value.replace(POD_IP, "" if flag == "listen-client-urls" else UNKNOWN):
-        return _KNOWN
-    return 1 if value == UNKNOWN else 2
+def _select(observed: Sequence[PodObservation], member: str, sources: Sequence[str]) -> list[PodObservation]:
+    """Return a member's observations from these sources, in their order."""
+    own = [observation for observation in observed if observation.member == member and observation.origin in sources]
+    return sorted(own, key=lambda observation: sources.index(observation.origin))
 
 
-def _select(observed: Iterable[Observation], member: str, sources: Sequence[Source]) -> list[Observation]:
-    return [observation for observation in observed if observation.member == member and observation.source in sources]
-
-
-def _select_lasting(earlier: Observation) -> Observation:
+def _select_lasting(earlier: PodObservation) -> PodObservation:
     """Return what a pod of an earlier template says about the present one, from which a flag may have been removed."""
-    outdated = earlier.from_manifest | {FORCE}
-    return replace(earlier, values={flag: value for flag, value in earlier.values.items() if flag not in outdated})
+    outdated = earlier.from_manifest | {FORCE_FLAG}
+    return replace(earlier, settings={flag: earlier.settings[flag] for flag in earlier.settings.keys() - outdated})
 
 
-def _select_changeable(template: Observation) -> Observation:
+def _select_changeable(template: PodObservation) -> Observation:
     """Return what an earlier start says little about. A ConfigMap can change these without a new revision."""
+    shows_next_start = template.is_followed and template.origin == Source.TEMPORARY_POD
     values = {}
     for flag, value in template.values.items():
-        is_listener = template.is_followed and (flag == "listen-client-urls" or flag.endswith("-file"))
-        if flag == FORCE or is_listener or (value and flag in ("quota-backend-bytes", "initial-cluster")):
+        is_listener = shows_next_start and (flag == "listen-client-urls" or flag.endswith("-file"))
+        if flag == FORCE_FLAG or is_listener or (value and flag in ("quota-backend-bytes", "initial-cluster")):
             values[flag] = value
-    return Observation(template.source, template.member, values)
+    return Observation(template.origin).adding(values)
 
 
-def _with_other_members(observed: Sequence[Observation], member: str, sources: Sequence[Source]) -> list[Observation]:
-    others = [observation for observation in observed if observation.member != member and observation.source in sources]
-    common = specialize(generalize(others), member)
-    return [*_select(observed, member, sources), Observation(Source.OTHER_MEMBERS, member, common)]
+def _with_other_members(observed: Sequence[PodObservation], member: str, sources: Sequence[str]) -> list[Observation]:
+    others = []
+    for other in {observation.member for observation in observed} - {member}:
+        others += _select(observed, other, sources)
+    return [*_select(observed, member, sources), apply_patterns(other_members.ORIGIN, find_patterns(others), member)]
 
 
-def generalize(observed: Iterable[Observation]) -> dict[str, str]:
-    """Return the values that hold for every member, with `POD_NAME` in place of the pod's name."""
-    patterns: dict[str, dict[str, str]] = {}
+def find_patterns(observed: Iterable[PodObservation]) -> dict[str, str]:
+    """Return the patterns that hold for every member. The first observation that shows a member's value counts."""
+    shown: dict[str, dict[str, MemberValue]] = {}
     for observation in observed:
-        own_name = re.compile(rf"{re.escape(observation.member)}(?!\d)")
         for flag, value in observation.values.items():
-            if UNKNOWN not in value and (value or flag not in BOOTSTRAP_FLAGS):
-                pattern = value if flag == "initial-cluster" else own_name.sub(POD_NAME, value)
-                patterns.setdefault(flag, {}).setdefault(observation.member, pattern)
-    common = {}
-    for flag, pattern_of_member in patterns.items():
-        if _is_common(flag, pattern_of_member):
-            [common[flag]] = set(pattern_of_member.values())
-    return common
+            if observation.is_known(flag) and (value or flag not in BOOTSTRAP_FLAGS):
+                shown.setdefault(flag, {}).setdefault(observation.member, MemberValue(observation.member, value))
+    patterns = {flag: generalize(flag, list(members.values())) for flag, members in shown.items()}
+    return {flag: pattern for flag, pattern in patterns.items() if pattern != UNKNOWN}
 
 
-def _is_common(flag: str, pattern_of_member: Mapping[str, str]) -> bool:
-    if len(set(pattern_of_member.values())) > 1:
-        return False
-    member, pattern = next(iter(pattern_of_member.items()))
-    if flag in _IDENTITY:
-        return POD_NAME in pattern
-    # One member's /data/node0 says nothing about the others.
-    has_ordinal = flag.endswith(("-dir", "-file")) and member.rpartition("-")[2] in pattern
-    return len(pattern_of_member) > 1 or not has_ordinal
-
-
-def specialize(patterns: Mapping[str, str], member: str) -> dict[str, str]:
-    return {flag: pattern.replace(POD_NAME, member) for flag, pattern in patterns.items()}
+def apply_patterns(origin: str, patterns: Mapping[str, str], member: str) -> PodObservation:
+    values = {flag: specialize(pattern, member) for flag, pattern in patterns.items()}
+    return PodObservation(origin, parse_settings(values), member=member)

@@ -1,96 +1,73 @@
-"""The settings of a member, each with its source."""
+"""The settings of a member in a pod."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass, field
-from enum import Enum
+from dataclasses import dataclass
 from typing import Any
-from urllib.parse import urlsplit
 
-from requorum.etcd.config.values import is_off, is_true, parse_quota
+from requorum.etcd.config import values
+from requorum.etcd.config.model import FORCE_FLAG, Setting
+from requorum.etcd.config.observation import Observation
+from requorum.etcd.config.traced import UNKNOWN
+from requorum.etcd.config.values import LOCAL_PEER_URL, PEER_URLS, parse_initial_cluster, parse_quota, split_urls
+from requorum.parsing.urls import host_of
 
 Json = dict[str, Any]
 """A Kubernetes object, or a part of one."""
 
-UNKNOWN = "$?"
-"""Stands for a value, or a part of one, that no source shows."""
-POD_NAME = "$HOSTNAME"
 POD_IP = "$POD_IP"
+"""Stands for the address of whichever pod has the setting."""
 BIN_DIR = "bin-dir"
 """Is kept among the settings, although etcd has no such flag."""
-FORCE = "force-new-cluster"
-LOCAL_PEER_URL = "http://localhost:2380"
-BOOTSTRAP_FLAGS = ("initial-cluster", "initial-advertise-peer-urls")
-_TLS_FLAGS = (
-    "cert-file",
-    "key-file",
-    "client-cert-file",
-    "client-key-file",
-    "trusted-ca-file",
-    "auto-tls",
-    "client-cert-auth",
-)
+BOOTSTRAP_FLAGS = ("initial-cluster", PEER_URLS)
+"""A member with data may be started without these."""
+_TLS_FLAGS = (*values.TLS_FILES, "client-cert-file", "client-key-file", "auto-tls", "client-cert-auth")
 DEFAULTS = {
-    "name": "default",
-    "listen-client-urls": "http://localhost:2379",
-    **dict.fromkeys(("data-dir", "wal-dir", "quota-backend-bytes", FORCE, *BOOTSTRAP_FLAGS), ""),
+    "name": values.DEFAULT_NAME,
+    "listen-client-urls": values.LOCAL_CLIENT_URL,
+    **dict.fromkeys(("data-dir", "wal-dir", "quota-backend-bytes", FORCE_FLAG, *BOOTSTRAP_FLAGS), ""),
     **{f"{prefix}{flag}": "" for prefix in ("", "peer-") for flag in _TLS_FLAGS},
 }
 """The settings that Requorum uses, as they are if nothing sets them."""
 BITNAMI_VOLUME = "/bitnami/etcd"
 _ANY_ADDRESS = ("0.0.0.0", "::")
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
-_LISTEN_URL = re.compile(r"(https?)://\[?(.*?)\]?:(\d+)/?")
+_LISTEN_URL = re.compile(r"(https?)://\[?(.*?)\]?:(\d+)")
+_UNRESOLVED = re.compile(r"\$(?!POD_IP)\??")
 
 
-class Source(Enum):
-    """Where a setting was seen. Among sources of one kind, an earlier one is preferred."""
-
-    INVENTORY = "the inventory"
-    LOG = "etcd's log"
-    PROCESS = "etcd's process"
-    MARKER = "the marker"
-    OTHER_MEMBERS = "the other members"
-    TEMPORARY_POD = "a pod with the template's variables and mounts"
-    CONTAINER = "the container's variables and files"
-    TEMPLATE = "the pod template"
-    DATA = "the member's data"
-    SAVED = "what `init` has saved"
+def parse_settings(texts: Mapping[str, str]) -> dict[str, Setting]:
+    """Return the settings for values in which a dollar sign marks an unresolved part, as in the marker."""
+    return {flag: Setting(_UNRESOLVED.sub(UNKNOWN, text), "", 0) for flag, text in texts.items()}
 
 
 @dataclass(frozen=True)
-class Settings:
-    """The settings of one member."""
+class Settings(Observation):
+    """The settings of one member. The place of each is its source."""
 
-    values: Mapping[str, str] = field(repr=False)
-    """By the name of their flag. A value that could not be resolved contains a dollar sign."""
     variables: frozenset[str] = frozenset()
     """The names in the container's environment."""
-    sources: Mapping[str, Source] = field(default_factory=dict, repr=False)
     prefers_tls: bool = False
     """The login is a certificate, which a plain listener cannot carry."""
 
-    def get(self, flag: str, default: str = "") -> str:
-        """Return a setting, or `default` if it is not set. It is empty if it is unknown."""
-        value = self.values.get(flag) or default
-        return "" if "$" in value else value
+    def is_known(self, name: str) -> bool:
+        """One listener is enough to reach the member."""
+        if name == "listen-client-urls":
+            return any(UNKNOWN not in address for _, address, _ in self._listeners)
+        return super().is_known(name)
 
-    def is_known(self, flag: str) -> bool:
-        """Return whether a source shows a setting's value, or that it is not set."""
-        value = self.values.get(flag, UNKNOWN)
-        if flag == "listen-client-urls":
-            return any("$" not in address.replace(POD_IP, "") for _, address, _ in self._listeners)
-        return "$" not in value
+    def render(self, flag: str) -> str:
+        """Return a value as it is shown and stored, which `parse_settings` reads."""
+        return self.written(flag).replace(UNKNOWN, "$?")
 
     def describe(self) -> list[str]:
         """Return a line for each setting that is set, with its source, and one for those that are unknown."""
         described = []
         for flag in DEFAULTS:
-            if self.is_known(flag) and self.values[flag]:
-                described.append(f"{flag}={self.values[flag]}, from {self.sources[flag].value}")
+            if self.is_known(flag) and self.written(flag):
+                described.append(f"{flag}={self.render(flag)}, from {self.settings[flag].path}")
         if unknown := [flag for flag in DEFAULTS if not self.is_known(flag)]:
             described.append(f"unknown: {', '.join(unknown)}")
         return described
@@ -100,18 +77,10 @@ class Settings:
         """The directory of etcd's programs; empty if they are in PATH."""
         return self.get(BIN_DIR)
 
-    def is_on(self, flag: str) -> bool:
-        return is_true(self.get(flag))
-
-    @property
-    def sets_force(self) -> bool:
-        """`force-new-cluster` is true, or has a value with which etcd does not start."""
-        return not is_off(self.get(FORCE))
-
     @property
     def verifies_peers(self) -> bool:
         """The member demands a certificate from its peers, or may do so."""
-        return bool(self.values.get("peer-trusted-ca-file")) or self.is_on("peer-client-cert-auth")
+        return bool(self.written("peer-trusted-ca-file")) or self.is_on("peer-client-cert-auth")
 
     @property
     def restores_snapshot(self) -> bool:
@@ -130,41 +99,28 @@ class Settings:
     def wal_dir(self) -> str:
         """The WAL's directory, if it is not the usual one."""
         path = self.get("wal-dir").rstrip("/")
-        return "" if path == f"{self.data_dir}/member/wal" else path
-
-    @property
-    def initial_cluster(self) -> dict[str, list[str]]:
-        """The peer URLs of each initial member."""
-        members: dict[str, list[str]] = {}
-        for entry in self.get("initial-cluster").split(","):
-            name, _, url = entry.strip().partition("=")
-            if url:
-                members.setdefault(name, []).append(url)
-        return members
+        return "" if path == values.default_wal_dir(self.data_dir) else path
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
         """The member's URLs in the member list."""
-        if listed := self.initial_cluster.get(self.name):
-            return tuple(listed)
-        advertised = self.get("initial-advertise-peer-urls", LOCAL_PEER_URL)
-        return tuple(filter(None, advertised.split(",")))
+        members = parse_initial_cluster(self.get("initial-cluster"))
+        listed = tuple(url for name, url in members if url and name == self.name)
+        return listed or split_urls(self.get(PEER_URLS, LOCAL_PEER_URL))
 
     @property
     def peer_host(self) -> str:
         """The name under which other pods reach this one; empty if it has none."""
-        for url in self.peer_urls:
-            with suppress(ValueError):
-                host = urlsplit(url).hostname
-                if host and host not in (*_ANY_ADDRESS, *_LOOPBACK):
-                    return host
+        for host in map(host_of, self.peer_urls):
+            if host not in ("", *_ANY_ADDRESS, *_LOOPBACK):
+                return host
         return ""
 
     @property
     def _listeners(self) -> list[tuple[str, ...]]:
         """The scheme, address and port of each client listener."""
-        urls = self.values.get("listen-client-urls", "").split(",")
-        return [parts.groups() for url in urls if (parts := _LISTEN_URL.fullmatch(url.strip()))]
+        urls = split_urls(self.written("listen-client-urls"))
+        return [parts.groups() for url in urls if (parts := _LISTEN_URL.fullmatch(url))]
 
     def client_url(self, host: str = "") -> str:
         """Return the URL of the client port on a host. Without a host, it is the one to use inside the pod.
@@ -174,11 +130,11 @@ class Settings:
 
         def rank(listener: tuple[str, ...]) -> tuple[bool, bool]:
             scheme, address, _ = listener
-            is_out_of_reach = address in _LOOPBACK if host else "$" in address
+            is_out_of_reach = address in _LOOPBACK if host else _is_unresolved(address)
             return is_out_of_reach, self.prefers_tls and scheme != "https"
 
         scheme, address, port = min(self._listeners, key=rank, default=("http", "localhost", "2379"))
-        if address in (*_ANY_ADDRESS, "localhost") or "$" in address:
+        if address in (*_ANY_ADDRESS, "localhost") or _is_unresolved(address):
             address = "127.0.0.1"
         address = host or address
         if ":" in address:
@@ -193,3 +149,7 @@ class Settings:
     def has_root_password(self) -> bool:
         """The pod has root's password, as in Bitnami's chart."""
         return not self.variables.isdisjoint(("ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"))
+
+
+def _is_unresolved(address: str) -> bool:
+    return UNKNOWN in address or POD_IP in address

@@ -53,7 +53,7 @@ def _check_member(replica: Replica, files: Certificates, authorities: Sequence[x
     if not file or not chain:
         return
     settings = replica.settings
-    is_also_client = settings.verifies_peers and not settings.values.get("peer-client-cert-file")
+    is_also_client = settings.verifies_peers and not settings.written("peer-client-cert-file")
     hosts = []
     if settings.peer_host and names_in(chain[0]):  # Without a SAN, an etcd built with an old Go accepts the CN.
         hosts.append(settings.peer_host.rstrip("."))

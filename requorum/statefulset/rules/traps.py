@@ -47,7 +47,7 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
         yield Problem("config-setting-missing", "", summary, remedy)
     yield from _check_pending_changes(survey)
     all_settings = [replica.settings for replica in survey.replicas.values()]
-    is_forced = len(all_settings) > 1 and all_settings[0].sets_force
+    is_forced = len(all_settings) > 1 and all_settings[0].is_forced
     if is_forced and all(replica.claims for replica in survey.replicas.values()):  # Other pods are never started.
         summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."
         remedy = (

@@ -13,8 +13,8 @@ from requorum.etcd.storage.protobuf import parse
 from requorum.facts.state.api import Member, MemberList
 from requorum.salvage.rescue.bolt_writer import write_database
 from requorum.statefulset.data.learner_files import is_misadvertised, write_learner_files
-from requorum.statefulset.facts.observations import Observation
-from requorum.statefulset.facts.settings import Source
+from requorum.statefulset.facts.observations import PodObservation, Source
+from requorum.statefulset.facts.settings import parse_settings
 from tests.unit.facts.samples import Sample
 from tests.unit.statefulset.builders import PLAIN, workload
 
@@ -40,7 +40,8 @@ def test_a_voter_is_misadvertised_if_the_member_list_lacks_its_url():
 
 
 def test_a_voter_that_was_restarted_without_the_flag_is_misadvertised():
-    start = Observation(Source.LOG, "etcd-0", {"initial-advertise-peer-urls": ""}, PLAIN.revision)
+    unset = parse_settings({"initial-advertise-peer-urls": ""})
+    start = PodObservation(Source.LOG, unset, member="etcd-0", revision=PLAIN.revision)
     assert is_misadvertised(replace(PLAIN, observed=(start,)), "etcd-0", CLUSTER)
 
 

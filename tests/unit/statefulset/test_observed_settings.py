@@ -12,7 +12,6 @@ from requorum.inventory.statefulset import Observed
 from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.proxy import Response
 from requorum.statefulset.facts.marker import MARKER
-from requorum.statefulset.facts.settings import Source
 from requorum.statefulset.rules.traps import check_settings
 from tests.unit.statefulset.builders import (
     ARGUMENTS,
@@ -56,7 +55,7 @@ def test_one_members_log_shows_the_settings_of_all():
     assert "data-dir=/data/etcd-0, from etcd's log" in known.settings("etcd-0").describe()
     other = known.settings("etcd-2", pod(2, OPAQUE))
     assert (other.name, other.data_dir, other.client_url()) == ("etcd-2", "/data/etcd-2", "https://192.0.2.3:4001")
-    assert other.sources["name"] is Source.OTHER_MEMBERS
+    assert "name=etcd-2, from the other members" in other.describe()
 
 
 def test_what_belongs_to_one_pod_is_not_given_to_another():
@@ -146,13 +145,13 @@ def test_a_config_map_that_moves_the_data_directory_is_refused(shell, monkeypatc
     ],
 )
 def test_any_forced_start_counts_whatever_the_log_says(command):
-    assert logged(workload(command=command, args=[])).settings("etcd-0").sets_force
+    assert logged(workload(command=command, args=[])).settings("etcd-0").is_forced
 
 
 @pytest.mark.parametrize("flag", ["--force-new-cluster=0", "--force-new-cluster=F", "# --force-new-cluster"])
 @pytest.mark.parametrize("program", ["etcd", "/entrypoint"])
 def test_a_force_that_is_turned_off_does_not_count(program, flag):
-    assert not workload(command=["sh", "-c", f"exec {program} {flag}"], args=[]).settings("etcd-0").sets_force
+    assert not workload(command=["sh", "-c", f"exec {program} {flag}"], args=[]).settings("etcd-0").is_forced
 
 
 def test_a_flag_that_was_removed_from_the_template_is_forgotten():

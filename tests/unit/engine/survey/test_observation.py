@@ -8,12 +8,12 @@ import os
 import pytest
 
 from requorum.engine.survey.observation_sources import Sources
+from requorum.etcd.config.command import build_command
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import Port
 from requorum.etcd.config.observed import parse_record
 from requorum.facts.containers.docker import Container
 from requorum.facts.deployment.discovery_errors import DiscoveryError
-from requorum.facts.deployment.observation_commands import build_command
 from requorum.remote.recording import recorded_output
 from tests.unit.engine.survey.observing import FakeRemote, as_flags, look
 
