@@ -399,7 +399,8 @@ def drawn(test):
         max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "50")),
         database=None,
         deadline=None,
-        phases=(Phase.generate, Phase.shrink),
+        # The mutation tests load a profile that does not shrink.
+        phases=[phase for phase in (Phase.generate, Phase.shrink) if phase in settings.default.phases],
         report_multiple_bugs=False,
         suppress_health_check=[HealthCheck.too_slow],
     )

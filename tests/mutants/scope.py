@@ -1,0 +1,60 @@
+"""Which code is mutated, which tests judge it, and how a sample is drawn."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+REPORTS = ROOT / "reports/mutants"
+
+COMPLETE = (
+    "requorum/consent.py",
+    "requorum/diagnosis/assessment/selection.py",
+    "requorum/diagnosis/verdict/survivor.py",
+)
+"""Every mutant of these modules is run."""
+
+SAMPLED = ("requorum/diagnosis", "requorum/statefulset/rules")
+"""The sample is drawn from the other modules in these directories."""
+
+JUDGES = (
+    "tests/unit/diagnosis",
+    "tests/unit/engine",
+    "tests/unit/procedures",
+    "tests/unit/safeguards",
+    "tests/unit/salvage",
+    "tests/unit/statefulset",
+    "tests/unit/test_advice_gate.py",
+    "tests/unit/test_consent.py",
+    "tests/unit/test_decisions.py",
+    "tests/unit/test_released_observations.py",
+)
+"""The quick tests in these places judge the mutants."""
+
+
+def list_files(paths: Iterable[str], pattern: str = "*.py") -> list[str]:
+    """Return these files, and the matching ones in these directories, relative to the checkout."""
+    files = set()
+    for name in paths:
+        path = ROOT / name
+        if path.is_file():
+            files.add(path)
+        else:
+            files.update(path.rglob(pattern))
+    return sorted(str(file.relative_to(ROOT)) for file in files)
+
+
+def digest(*texts: str) -> str:
+    return hashlib.sha256("\0".join(texts).encode()).hexdigest()
+
+
+def read(file: str) -> str:
+    return (ROOT / file).read_text(encoding="utf-8")
+
+
+def draw(names: Iterable[str], size: int, seed: int) -> set[str]:
+    """Return a random sample. A name's rank depends only on the seed, so an edit leaves most of the sample as it is."""
+    ranked = sorted(names, key=lambda name: digest(str(seed), name))
+    return set(ranked[:size])
