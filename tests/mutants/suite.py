@@ -49,6 +49,7 @@ def collect(files: Sequence[str], use: Callable[[Suite], None], *, with_hypothes
     suite = Suite(use)
     markers = "quick" if with_hypothesis else "quick and not hypothesis"
     status = pytest.main([*_OPTIONS, "-m", markers, *files], plugins=[suite])
-    if status not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+    # A failed test is no error of the collection. `use` has already seen it.
+    if status not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.NO_TESTS_COLLECTED):
         return suite.errors or [f"pytest has ended with {status!r}."]
     return suite.errors
