@@ -63,8 +63,8 @@ MODULES: dict[str, dict[str, str]] = {
         "silent_beside": "requorum.engine.joins.join.unhealthy_peers",
     },
     "lineage": {
-        "led_since": "requorum.diagnosis.verdict.lineage.check_wal_unchanged",
-        "would_mislead": "requorum.diagnosis.verdict.lineage.check_advertised_address",
+        "led_since": "requorum.diagnosis.lineage.check_wal_unchanged",
+        "would_mislead": "requorum.diagnosis.lineage.check_advertised_address",
     },
     "live": {
         "Cluster": "requorum.engine.fixtures.cluster.Cluster",
@@ -323,7 +323,7 @@ AS_TEXT = frozenset(
     {
         "requorum.diagnosis.health.check_not_declared_lost",
         "requorum.diagnosis.health.check_starts_at_boot",
-        "requorum.diagnosis.verdict.lineage.check_wal_unchanged",
+        "requorum.diagnosis.lineage.check_wal_unchanged",
         "requorum.procedures.certificates.fixture.Authority.check_accepted_by",
         "requorum.engine.fixtures.cluster.Cluster.check_survivor_data",
         "requorum.engine.joins.join.Learner.check_ready",

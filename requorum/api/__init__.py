@@ -31,6 +31,7 @@ from requorum.diagnosis.health import (
     reachability,
     upgrade_notes,
 )
+from requorum.diagnosis.lineage import check_advertised_address, check_wal_unchanged
 from requorum.diagnosis.member_names import check_unique_names
 from requorum.diagnosis.preflight.capacity import (
     NOSPACE,
@@ -58,7 +59,6 @@ from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
 from requorum.engine import paths
 from requorum.engine.backups.early_snapshot import EarlySnapshot
 from requorum.engine.backups.fetch import (

@@ -14,24 +14,19 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.other_process import is_other_etcd
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
-from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
-from requorum.diagnosis.verdict.lineage import own_id
-from requorum.diagnosis.verdict.members import Hosts, Outage, Quorum
-from requorum.diagnosis.wording import RERUN, lines, names_of
-from requorum.etcd.config.model import ConfigError, EtcdConfig
+from requorum.diagnosis.lineage import own_id
+from requorum.diagnosis.preflight.certificates import kinds_to_renew
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import split_urls
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.network.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move, listens_at
-from requorum.facts.pki.certificates import PAIRS, is_address
+from requorum.facts.pki.certificates import is_address
 from requorum.facts.state.api import Api, Member
 from requorum.parsing.urls import THIS_MACHINE, host_of
-from requorum.problems import Problem
 
 
 @dataclass(frozen=True)
@@ -44,23 +39,20 @@ class _Network:
 
     def has(self, host: str) -> bool:
         """Return whether an address or name is this host's own. A wildcard and a loopback address are."""
-        return host == "localhost" or any(one in self.addresses or _is_anywhere(one) for one in self.addresses_of(host))
+        return host == "localhost" or any(one in self.addresses or is_anywhere(one) for one in self.addresses_of(host))
 
     def external(self, host: str) -> list[str]:
         """Return the host's addresses, other than loopback, that an address or name stands for."""
-        return [one for one in self.addresses_of(host) if one in self.addresses and not _is_anywhere(one)]
+        return [one for one in self.addresses_of(host) if one in self.addresses and not is_anywhere(one)]
 
 
-def _is_anywhere(address: str) -> bool:
+def is_anywhere(address: str) -> bool:
     return ip_address(address).is_loopback or ip_address(address).is_unspecified
 
 
-def _hosts(urls: Iterable[str]) -> list[str]:
+def hosts_in(urls: Iterable[str]) -> list[str]:
     """Return the hosts of these URLs in their order, without those of Unix sockets."""
     return list(dict.fromkeys(host for url in urls if url.startswith("http") and (host := host_of(url))))
-
-
-# Recognizing a move
 
 
 def missing_listen_addresses(facts: HostFacts) -> list[str]:
@@ -68,7 +60,7 @@ def missing_listen_addresses(facts: HostFacts) -> list[str]:
     if facts.conf.is_unpublished:  # They are addresses of its container.
         return []
     network = _Network(facts.machine.addresses, {})
-    hosts = _hosts(url for setting in LISTEN_SETTINGS for url in split_urls(facts.conf.get(setting)))
+    hosts = hosts_in(url for setting in LISTEN_SETTINGS for url in split_urls(facts.conf.get(setting)))
     return [host for host in hosts if network.addresses and is_address(host) and not network.has(host)]
 
 
@@ -76,7 +68,7 @@ def without_foreign_response(facts: HostFacts) -> HostFacts:
     """Discard what etcd's API reported if only another etcd is running, or if this host has lost the queried address."""
     if facts.processes and all(is_other_etcd(facts, one) for one in facts.processes):
         return replace(facts, api=Api(None, None, linear=False, error="only another etcd is running"))
-    queried = _hosts(facts.conf.client_urls)
+    queried = hosts_in(facts.conf.client_urls)
     if not queried or not set(queried) <= set(missing_listen_addresses(facts)):
         return facts
     return replace(facts, api=Api(None, None, linear=False, error=f"this host does not have {', '.join(queried)}"))
@@ -94,7 +86,7 @@ def _own_entry(facts: HostFacts) -> Member | DbMember | None:
 def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
     """Return the host names that `with_move` depends on. There are none if nothing suggests a move."""
     own, network = _own_entry(facts), _Network(facts.machine.addresses, {})
-    listed, advertised = set(_hosts(own.peer_urls if own else ())), set(_hosts(facts.conf.peer_urls))
+    listed, advertised = set(hosts_in(own.peer_urls if own else ())), set(hosts_in(facts.conf.peer_urls))
     is_foreign = not facts.api.is_healthy and any(is_address(one) and not network.has(one) for one in listed)
     differs = own is not None and set(own.peer_urls) != set(facts.conf.peer_urls)
     if not network.addresses or not (differs or is_foreign or missing_listen_addresses(facts)):
@@ -125,13 +117,13 @@ def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[
 
 def _other_urls(facts: HostFacts, address: str, network: _Network) -> Move | None:
     """Return the move of a member whose host has lost no address, but whose settings differ from the member list."""
-    conf, own, advertised = facts.conf, _own_entry(facts), _hosts(facts.conf.peer_urls)
+    conf, own, advertised = facts.conf, _own_entry(facts), hosts_in(facts.conf.peer_urls)
     if own is None or not own.peer_urls:  # Only Raft knows the member, as when the database is from another cluster.
         return None
     if not advertised or set(own.peer_urls) == set(conf.peer_urls) or missing_listen_addresses(facts):
         return None
-    here = {host for host in (*_hosts(own.peer_urls), *advertised) if network.has(host) or host == address.lower()}
-    here = here - {*THIS_MACHINE, "0.0.0.0", "::"} | (set(_hosts(own.peer_urls)) & set(advertised))
+    here = {host for host in (*hosts_in(own.peer_urls), *advertised) if network.has(host) or host == address.lower()}
+    here = here - {*THIS_MACHINE, "0.0.0.0", "::"} | (set(hosts_in(own.peer_urls)) & set(advertised))
 
     def works(url: str) -> bool:
         return host_of(url) in here and listens_at(conf, url, network.external(host_of(url)))
@@ -198,7 +190,7 @@ def _find_address_change(facts: HostFacts, address: str, network: _Network) -> _
     if any(network.has(host) or host in reached_at for host in listed):
         return None
     edited = []
-    for host in _hosts(facts.conf.peer_urls):
+    for host in hosts_in(facts.conf.peer_urls):
         if host not in (*listed, *unbound) and (network.external(host) or host in reached_at):
             edited.append(host)
     return _AddressChange(listed, unbound, edited)
@@ -209,8 +201,8 @@ def _find_listed_peer_hosts(facts: HostFacts, address: str, network: _Network, u
     own = _own_entry(facts)
     if own is None:
         return []
-    listed = _hosts(own.peer_urls)
-    advertised = _hosts(facts.conf.peer_urls)
+    listed = hosts_in(own.peer_urls)
+    advertised = hosts_in(facts.conf.peer_urls)
     if facts.marker and set(advertised) <= set(unbound) and listed == [_new_address([address], network)]:
         return []  # An interrupted run has corrected the member list, but not yet the settings.
     return listed
@@ -244,14 +236,14 @@ def _find_listed_client_hosts(facts: HostFacts) -> list[str]:
     own = _own_entry(facts)
     if own is None:
         return []
-    return _hosts(own.client_urls)
+    return hosts_in(own.client_urls)
 
 
 def _find_dropped_client_addresses(facts: HostFacts, network: _Network) -> tuple[str, ...]:
     """Return the listed client addresses that the host neither has nor advertises. Clients must stop using them."""
     dropped = []
     for host in _find_listed_client_hosts(facts):
-        if is_address(host) and not network.has(host) and host not in _hosts(facts.conf.client_urls):
+        if is_address(host) and not network.has(host) and host not in hosts_in(facts.conf.client_urls):
             dropped.append(host)
     return tuple(dropped)
 
@@ -300,7 +292,7 @@ def _has_run(facts: HostFacts) -> bool:
 
 
 def _configured_hosts(conf: EtcdConfig) -> list[str]:
-    return _hosts(url for setting in ADDRESS_SETTINGS for url in split_urls(conf.get(setting)))
+    return hosts_in(url for setting in ADDRESS_SETTINGS for url in split_urls(conf.get(setting)))
 
 
 def _new_address(hosts: Iterable[str], network: _Network) -> str:
@@ -312,7 +304,7 @@ def _new_address(hosts: Iterable[str], network: _Network) -> str:
 def _readdressed(value: str, old: Collection[str], new: str) -> str:
     """Return a list of URLs with the new address in place of the old ones. A value without those stays as it is."""
     urls = split_urls(value)
-    if not set(_hosts(urls)) & set(old):
+    if not set(hosts_in(urls)) & set(old):
         return value
     host = f"[{new}]" if ":" in new else new
 
@@ -342,160 +334,6 @@ def readdressed_settings(facts: HostFacts, original: EtcdConfig) -> list[str]:
         setting
         for setting in ADDRESS_SETTINGS
         if conf.get(setting) != original.get(setting)
-        for lost in [set(old) - set(_hosts(split_urls(conf.get(setting))))]
+        for lost in [set(old) - set(hosts_in(split_urls(conf.get(setting))))]
         if any(_readdressed(original.get(setting), lost, new) == conf.get(setting) for new in network.addresses)
     ]
-
-
-# What it means for the verdict
-
-
-def _moved(hosts: Hosts) -> list[tuple[HostFacts, Move]]:
-    return [(facts, facts.move) for facts in hosts.reached if facts.move is not None]
-
-
-def describe_moves(hosts: Hosts) -> tuple[str, ...]:
-    return tuple(
-        f"{facts.name}: Its {'address' if move.old else 'peer URL'} has changed {move.route}. "
-        + ("Its settings still have" if move.settings or not move.new else "The member list still has")
-        + (" the old one, so etcd cannot bind." if move.cannot_bind else " the old one.")
-        for facts, move in _moved(hosts)
-        if move.old or facts.name not in hosts.having(Standing.APART)  # Its member list is discarded with its data.
-    )
-
-
-def without_moved(outage: Outage) -> Outage:
-    """Return the outage in which only the members that can start as they are, and find their peers, count as intact."""
-
-    def can_start(facts: HostFacts, move: Move) -> bool:
-        needs_stop = move.certificates or (move.old and facts.processes)
-        is_ready = move.new and not move.settings and (not needs_stop or facts.forced_by)
-        return bool(is_ready) and (move.is_reachable or (len(outage.voters) == 1 and not _awaits_force(facts)))
-
-    return replace(
-        outage, intact=outage.intact - {f.name for f, move in _moved(outage.hosts) if not can_start(f, move)}
-    )
-
-
-def _awaits_force(facts: HostFacts) -> bool:
-    """Return whether a recovery has yet to force this member. Being the only voter is no sign of a forced start."""
-    marker = facts.own_marker
-    if marker is None or not marker.forces or facts.forced_by_marker or facts.data is None:
-        return False
-    return marker.member_ids == {member.id for member in facts.data.members}
-
-
-def prevents_restart(outage: Outage) -> bool:
-    """Return whether enough voters have their data for a quorum, but too few of them have kept their address."""
-    return len(without_moved(outage).intact) < outage.quorum <= len(outage.intact)
-
-
-def describe_need_to_force(outage: Outage) -> str:
-    moved = [facts for facts, _ in _moved(outage.hosts) if facts.name in outage.intact]
-    return (
-        f"Restarting etcd will not help: the member list has outdated peer URLs for {names_of(moved)}. "
-        "Changing it takes a quorum, so a new cluster has to be formed."
-    )
-
-
-def may_elect(outage: Outage) -> bool:
-    """Return whether the running members may yet elect a leader. A moved member can still call one that has not moved."""
-    running = [
-        facts
-        for facts in outage.hosts.current
-        if facts.name in outage.intact and facts.processes and not (facts.move and facts.move.cannot_bind)
-    ]
-    return len(running) >= outage.quorum and any(
-        not f.move or f.move.is_inferred or f.move.is_reachable or outage.quorum == 1 for f in running
-    )
-
-
-def pending_updates(quorum: Quorum) -> list[str]:
-    return [
-        f"{one.host}: The member list has to get its new peer URL, {', '.join(one.facts.conf.peer_urls)}."
-        for one in quorum.members
-        if one.facts and one.facts.move and set(one.member.peer_urls) != set(one.facts.conf.peer_urls)
-    ]
-
-
-def obstacles(hosts: Hosts, survivor: str, staying: Collection[str]) -> list[Problem]:
-    moved = [(facts, move) for facts, move in _moved(hosts) if facts.name in staying]
-    problems = [_unknown_address(facts, move, hosts) for facts, move in moved if not move.new]
-    problems += [problem for facts, move in moved for problem in _check_editable(facts, move)]
-    changing = [f for f in hosts.reached if (f.move and f.api.is_healthy) or (moved and f.name in staying)]
-    problems += [problem for facts in changing for problem in check_peer_urls(facts)]
-    reached = {facts.name: facts for facts in hosts.reached}
-    has_ca = any(facts.ca.there for facts in hosts.reached)
-    renewing = [facts.name for facts, move in moved if move.certificates]
-    for order in certificate_orders(hosts.inventory, reached, survivor, renewing, {}):
-        if order.problems:
-            problems += [_certificate_problem(reached[order.host], order.kinds)]
-            problems += [one for one in order.problems if one.code != "ca-unavailable" or has_ca]
-    return problems
-
-
-def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
-    try:
-        if move.settings:
-            move.written.edits(move.settings)
-    except ConfigError as error:
-        values = (f"  {move.written.locate(setting)}: {value}" for setting, value in move.settings.items())
-        summary = f"Its new address cannot be written into its settings: {error}"
-        remedy = lines("Set these values:", *values, RERUN)
-        if not facts.advisor.edits_settings:
-            remedy = describe_edit(facts, move.settings)
-        if facts.conf.launch and any(port.address in move.old for port in facts.conf.launch.ports):
-            remedy = lines(f"The container must also publish its ports on {move.new}.", remedy)
-        return [Problem("address-not-editable", facts.name, summary, remedy)]
-    return []
-
-
-def _unknown_address(facts: HostFacts, move: Move, hosts: Hosts) -> Problem:
-    routable = (one for one in facts.machine.addresses if not (_is_anywhere(one) or ip_address(one).is_link_local))
-    own = ", ".join(routable) or "none"
-    settings = _locate_addresses(move.written, move.old)
-    return Problem(
-        "new-address-unknown",
-        facts.name,
-        f"It no longer has {', '.join(move.old)}, and its address in the inventory, "
-        f"{hosts.inventory.host(facts.name).address}, does not determine the replacement. Its addresses are: {own}.",
-        lines(
-            f"Set `address:` for {facts.name} under etcd.hosts to the address that etcd is to use.",
-            f"If etcd is to use several, or SSH cannot use that one, write them into {settings}.",
-            RERUN,
-        ),
-    )
-
-
-def _locate_addresses(conf: EtcdConfig, addresses: Collection[str]) -> str:
-    settings = (one for one in ADDRESS_SETTINGS if set(_hosts(split_urls(conf.get(one)))) & set(addresses))
-    return ", ".join(map(conf.locate, settings))
-
-
-def _certificate_problem(facts: HostFacts, kinds: Iterable[str]) -> Problem:
-    pairs = [PAIRS[kind] for kind in kinds]
-    paths = dict.fromkeys(file.path for pair in pairs if (file := facts.certificates.file(pair.cert)))
-    names = ", ".join(_hosts(url for pair in pairs for url in pair.urls_in(facts.conf)))
-    return Problem(
-        "certificate-lacks-new-address",
-        facts.name,
-        f"Its new address is missing from {' and '.join(paths)}, and Requorum cannot issue a replacement.",
-        lines(
-            f"Have the cluster's CA issue {' and '.join(paths)} again, with {names} in the SAN.",
-            f"Install the result at the same path. Do not restart etcd. {RERUN}",
-        ),
-    )
-
-
-def cannot_listen(outage: Outage) -> list[Problem]:
-    """Return the members to start whose listen address is gone, although the member list may still be right."""
-    problems = []
-    for facts in (facts for facts in outage.hosts.current if facts.name in outage.intact):
-        if missing := missing_listen_addresses(facts):
-            remedy = lines(
-                f"Give the host that address again, or put its new one into {_locate_addresses(facts.conf, missing)}.",
-                f"Its peers must reach it at {', '.join(facts.conf.peer_urls)}.",
-            )
-            summary = f"etcd is to listen on {', '.join(missing)}, which the host does not have."
-            problems.append(Problem("listen-address-missing", facts.name, summary, remedy))
-    return problems

@@ -38,17 +38,19 @@ def can_bump(facts: HostFacts) -> bool:
     return can_bump_in_database(facts) or capabilities(restore_tool_version(facts)).bumps_revision
 
 
-def find_interrupted_swap(reached: Sequence[HostFacts]) -> HostFacts | None:
+def find_interrupted_swap(reached: Sequence[HostFacts], bootstrapped: Collection[str]) -> HostFacts | None:
     """Return the survivor whose data is in the middle of a bump's swap.
 
     Return None if another host shows that the cluster has continued without it. The ordinary rules then apply.
+    An empty cluster that one of the hosts in `bootstrapped` has started meanwhile shows nothing.
     """
-    survivor = next(filter(is_swapping, reached), None)
+    survivor = next((facts for facts in reached if is_swapping(facts, is_discarded=facts.name in bootstrapped)), None)
     if survivor is None or survivor.marker is None:
         return None
     recovery = survivor.marker.recovery
     markers = [marker for f in reached for marker in (f.marker, f.forced_by, f.restored_by) if marker is not None]
-    has_continued = any(f.api.is_healthy for f in reached) or any(marker.recovery > recovery for marker in markers)
+    is_serving = any(facts.api.is_healthy for facts in reached if facts.name not in bootstrapped)
+    has_continued = is_serving or any(marker.recovery > recovery for marker in markers)
     return None if has_continued else survivor
 
 

@@ -17,8 +17,8 @@ from requorum.diagnosis.endpoints import (
 )
 from requorum.diagnosis.hazards.blockers import duplicate_machines
 from requorum.diagnosis.preflight.hosts import not_root
+from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory

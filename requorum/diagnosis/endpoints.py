@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
+from requorum.diagnosis.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState, EndpointConfig

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.wording import command, lines
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
@@ -47,7 +46,7 @@ def _advise(facts: HostFacts, when: str) -> str:
 
 
 def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:
-    """Return the voters that have lost their data and could run when other members are started.
+    """Return those of these voters without data that could run when other members are started.
 
     Such a voter has forgotten what it acknowledged. It votes for the first member that starts, even one that lacks a
     committed write, and the resulting quorum overwrites that write.
@@ -61,7 +60,7 @@ def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:
             _advise(facts, "Before you start any other member or host yourself"),
         )
         for facts in voters
-        if lacks_usable_data(facts) and not stays_stopped(facts)
+        if not stays_stopped(facts)
     ]
 
 

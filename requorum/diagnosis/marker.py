@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from requorum.diagnosis.bump import BumpPlan
+from requorum.diagnosis.lineage import is_rollback_obsolete
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
 from requorum.etcd.bump import Reason
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of

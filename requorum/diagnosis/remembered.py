@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.lineage import host_of, own_id
-from requorum.diagnosis.verdict.unreachable import (
+from requorum.diagnosis.lineage import host_of, own_id
+from requorum.diagnosis.unreachable import (
     Survey,
     expected_host,
     is_name_of,

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum import invocation
-from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.wording import command, lines, resume_command
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.membership import quorum_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum import invocation
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.system import ASIDE_PREFIX

@@ -109,12 +109,17 @@ def has_bump_copy(facts: HostFacts) -> bool:
     return (stage is not None and not may_precede_backup) or has_old_data
 
 
-def is_swapping(facts: HostFacts) -> bool:
-    """Return whether the swap was interrupted, so that the data directory may have neither the old nor the new data."""
+def is_swapping(facts: HostFacts, *, is_discarded: bool = False) -> bool:
+    """Return whether the swap was interrupted, so that the data directory may have neither the old nor the new data.
+
+    With `is_discarded`, what it has is known to be another history.
+    """
     purpose = staged_purpose(facts)
-    if facts.own_marker is None or facts.api.is_healthy or (purpose == "bump" and bump_of(facts) is None):
+    is_serving = facts.api.is_healthy and not is_discarded
+    if facts.own_marker is None or is_serving or (purpose == "bump" and bump_of(facts) is None):
         return False
-    stage, has_old_data = bump_stage(facts), facts.data is not None and facts.data.has_wal and not facts.data.error
+    stage = bump_stage(facts)
+    has_old_data = not is_discarded and facts.data is not None and facts.data.has_wal and not facts.data.error
     is_moving = aside_id(facts.own_marker.recovery, purpose) in facts.machine.data_aside and not has_old_data
     return stage is Stage.INSTALLED or (stage is Stage.STAGED and is_moving)
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.verdict.lineage import own_id
+from requorum.diagnosis.lineage import own_id
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.deployment.offline import advise_talos

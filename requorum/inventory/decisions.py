@@ -61,8 +61,7 @@ def can_name_member(name: str, hosts: Collection[str]) -> bool:
 def with_decisions(inventory: Inventory, decisions: Decisions) -> Inventory:
     """Return the inventory as if the file had these decisions in place of any earlier flags. A flag overrides a key."""
     written = inventory.written
-    keys = Decisions(tuple(h.name for h in written.hosts if h.lost), written.survivor or "", written.accept_loss)
-    both = keys | decisions
+    both = written.decisions | decisions
     etcd = replace(
         written,
         hosts=tuple(replace(h, lost=h.name in both.lost, replace=h.name in both.replace) for h in written.hosts),

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Literal
 
+from requorum.consent import Consent
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.parsing.location import Location
 
@@ -131,6 +132,11 @@ class Etcd:
     bump_revision: bool | None = None
     """Raise the revision after a restore or a forced start. None stands for `auto`."""
 
+    @property
+    def decisions(self) -> Decisions:
+        """The keys for which there are flags."""
+        return Decisions(tuple(host.name for host in self.hosts if host.lost), self.survivor or "", self.accept_loss)
+
 
 @dataclass(frozen=True, slots=True)
 class HostGroup:
@@ -181,21 +187,16 @@ class Inventory:
     decisions: Decisions = UNDECIDED
     """The flags that are merged into `etcd`."""
     before_decisions: Etcd | None = field(default=None, repr=False, compare=False)
+    consent: Consent = field(init=False, repr=False, compare=False)
+    """Which losses the flags and the keys allow."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "consent", Consent(self.decisions, self.etcd.decisions))
 
     @property
     def written(self) -> Etcd:
         """The `etcd:` section as the file has it, without the flags."""
         return self.before_decisions or self.etcd
-
-    @property
-    def flag_accepts_loss(self) -> bool:
-        """Whether `--accept-loss` applies. The riskiest losses need the flag, because a key may be left from another outage."""
-        return self.decisions.accept_loss
-
-    @property
-    def flag_or_key_accepts_loss(self) -> bool:
-        """Whether `--accept-loss` applies, or the inventory has `accept_loss: true`."""
-        return self.etcd.accept_loss
 
     def with_identities(self, paths: tuple[Path, ...]) -> Inventory:
         return replace(self, backup=replace(self.backup, identities=paths))

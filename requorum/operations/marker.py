@@ -8,10 +8,10 @@ from dataclasses import replace
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.assessment.means import REPLACE
+from requorum.diagnosis.lineage import dropped_by_force
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.stopped import START, is_stopped
 from requorum.diagnosis.restores import as_record, record_for
-from requorum.diagnosis.verdict.lineage import dropped_by_force
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.facts import marker
 from requorum.facts.client_host import AnyFacts

@@ -13,7 +13,7 @@ from requorum.changes.membership import (
     RemoveMember,
     UpdatePeerUrls,
 )
-from requorum.diagnosis.verdict.lineage import own_id
+from requorum.diagnosis.lineage import own_id
 from requorum.etcd.versions import capabilities, numbers_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member

@@ -16,6 +16,7 @@ import pytest
 from requorum import invocation
 from requorum.audit.journal.records import Planned, PlannedStep, StepBegan, StepEnded
 from requorum.changes.base import Change
+from requorum.consent import LossKind
 from requorum.diagnosis.assessment.selection import select_history
 from requorum.diagnosis.hazards.blockers import find_blockers
 from requorum.diagnosis.hazards.deleted_data import check_can_be_ended, processes_to_save
@@ -78,11 +79,12 @@ def find_sources(run: Run) -> dict[str, Process | str]:
     reached, inventory = list(run.reached.values()), run.inventory
     if run.mode != "recovery" or run.approved_plan or run.is_restoring:
         return {}
-    sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.flag_accepts_loss)}
+    accepts_loss = inventory.consent.allows(LossKind.OPEN_FILES)
+    sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=accepts_loss)}
     if sources and _has_undecided_clusters(run):  # One that serves may be unrelated, and in the inventory by mistake.
         sources = {name: source for name, source in sources.items() if not run.reached[name].api.is_healthy}
     if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):
-        sources.setdefault(inventory.decisions.survivor, path)
+        sources.setdefault(inventory.consent.survivor_for(LossKind.ORIGINAL_DATA), path)
     if refused := {name for name in sources if check_can_be_ended(run.reached[name])}:
         # The run will be refused, so it could not bring back a member that serves.
         spared = refused | {facts.name for facts in reached if facts.api.is_healthy}

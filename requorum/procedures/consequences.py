@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from requorum import invocation
+from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.engine.roles import Role
 from requorum.engine.run import Run

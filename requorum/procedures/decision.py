@@ -11,12 +11,13 @@ from dataclasses import replace
 from functools import cache
 
 from requorum.backups.snapshot_file import read_users
+from requorum.consent import LossKind
 from requorum.decisions import UNDECIDED
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.manual_edits import check_runbook_knows_runtime
 from requorum.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.diagnosis.verdict.restart import ChosenForce
+from requorum.diagnosis.verdict.result import ChosenForce
 from requorum.diagnosis.wording import lines
 from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.run import Login, Run
@@ -84,7 +85,7 @@ def _without_needless_force(run: Run, found: Diagnosis) -> Diagnosis:
     The evidence is then about other hosts. It does not explain why the majority fails, so that has to be resolved first.
     """
     asked = add_decisions(UNDECIDED, found.problems)
-    if not asked.survivor or run.inventory.decisions.survivor:
+    if not asked.survivor or run.inventory.consent.allows(LossKind.INTACT_MAJORITY):
         return found
     following = run.with_request(replace(run.request, decisions=run.inventory.decisions | asked))
     causes = give_verdict(following).plan(ChosenForce).causes

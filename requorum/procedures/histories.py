@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from requorum.decisions import Decisions
+from requorum.consent import LossKind, flags_for
 from requorum.diagnosis.assessment.histories import History, group_by_history, identity
-from requorum.diagnosis.assessment.hosts import NO_RESPONSE, Standing
+from requorum.diagnosis.assessment.hosts import Standing, as_stopped
 from requorum.diagnosis.assessment.means import HISTORIES, Compare
-from requorum.diagnosis.assessment.selection import ask_for_choice, compare_histories, is_loss_accepted
+from requorum.diagnosis.assessment.selection import ask_for_choice, compare_histories
+from requorum.diagnosis.lineage import own_id
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import lines
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.roles import Roles
@@ -86,7 +86,7 @@ class HistoryRepair(Repair):
     def check_no_new_writes(self) -> list[Problem]:
         """Compare the fenced hosts again, if they have changed since the survey. Raises RemoteError."""
         run, found = self.run, self.run.current_diagnosis
-        if is_loss_accepted(run.inventory):
+        if run.inventory.consent.allows(LossKind.OTHER_HISTORY):
             return []
         surveyed = [run.reached[name] for name in found.other_cluster]
         stopped = [self._as_stopped(facts) for facts in surveyed]
@@ -96,11 +96,11 @@ class HistoryRepair(Repair):
         if found.is_survivor_exposed:  # It was stopped before the others.
             survivor = self._as_stopped(survivor)
         now = compare_histories(History((survivor,)), group_by_history(stopped), self.compare)
-        problem = ask_for_choice(now, Decisions(survivor=found.survivor, accept_loss=True))
+        problem = ask_for_choice(now, flags_for(LossKind.OTHER_HISTORY, found.survivor))
         return [replace(problem, summary=lines(problem.summary, *now.describe()))] if now.losing else []
 
     def _as_stopped(self, facts: HostFacts) -> HostFacts:
-        return replace(facts, api=NO_RESPONSE, data=self.run.surveyor.data(facts), live_data=None)
+        return as_stopped(facts, self.run.surveyor.data(facts))
 
     @property
     def compare(self) -> Compare:

@@ -95,7 +95,7 @@ def _can_go_ahead(run: Run) -> bool:
     """
     is_new = not any(facts.marker for facts in run.reached.values())
     is_reversible = run.mode == "recovery" and is_new and not run.inventory.steps and not run.is_restoring
-    return is_reversible and all(name in run.survey and run.inventory.host(name).lost for name in run.unanswered)
+    return is_reversible and all(name in run.survey and run.inventory.consent.is_lost(name) for name in run.unanswered)
 
 
 def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
@@ -125,7 +125,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
         run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts, once_lost=used.lost
     )
     run.decide(recalled.decisions)
-    if undeclared := [error for name, error in blank.items() if not run.inventory.host(name).lost]:
+    if undeclared := [error for name, error in blank.items() if not run.inventory.consent.is_lost(name)]:
         is_question = any(error.is_question for error in undeclared)
         raise _with_questions(undeclared) if is_question else _with_outlook(run, undeclared)
     return recalled.notes

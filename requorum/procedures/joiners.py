@@ -45,7 +45,7 @@ def _find_obstacles(run: Run, name: str) -> Iterator[Problem]:
     yield from (*check_storage(facts, survivor, keeps_data=keeps_data), *check_quota(facts, survivor))
     if not facts.has_data and not facts.version_unconfirmed:  # The programs verify the backup of any data.
         yield from check_binaries(facts)
-    is_disk_lost = facts.machine.unmounted and run.inventory.host(name).lost
+    is_disk_lost = facts.machine.unmounted and run.inventory.consent.is_lost(name)
     if is_disk_lost and (cause := facts.machine.inaccessible):
         yield Problem("data-inaccessible", name, cause.summary, cause.remedy)
     if foreign_ports(facts):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
+from requorum.diagnosis.lineage import own_id
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import own_id
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError, read_local
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
 from requorum.diagnosis.wording import command, lines
@@ -73,12 +74,12 @@ def rebuild(
         losses: What the result may lack for reasons that `sources` does not know.
         prepared: What `sources` has already chosen for this request, after its `write_base`.
     """
+    consent = Consent(decided)
     chosen = prepared or (sources.rescue() if rescue else sources.choose(target))
     while True:
         chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen), *losses))
-        needed = decisions_for(chosen)
-        if (decided | needed) != decided:
-            raise _undecided(chosen, decided, f"{advice.command(RESCUE if rescue else target)} {needed}")
+        if needed := consent.ask_for(list_losses(chosen)):
+            raise _undecided(chosen, consent, f"{advice.command(RESCUE if rescue else target)} {needed}")
         if prepared is None:
             chosen = sources.write_base(chosen)
         try:
@@ -163,14 +164,15 @@ def describe_inputs(inputs: Sequence[Input], sources: Sources) -> list[str]:
     return notes + [f"{', '.join(labels)}: {sentence}" for sentence, labels in affected.items()]
 
 
-def decisions_for(chosen: Replay) -> Decisions:
-    """Return the flags without which a result is refused."""
-    return Decisions(
-        accept_loss=chosen.may_lose, accept_no_auth=bool(chosen.rescue and chosen.rescue.auth == "unknown")
-    )
+def list_losses(chosen: Replay) -> frozenset[LossKind]:
+    """Return the losses of a result, to which the operator has to consent."""
+    kinds = {LossKind.REBUILD} if chosen.may_lose else set()
+    if chosen.rescue and chosen.rescue.auth == "unknown":
+        kinds.add(LossKind.AUTHENTICATION)
+    return frozenset(kinds)
 
 
-def _undecided(chosen: Replay, decided: Decisions, accepting: str) -> SnapshotError:
+def _undecided(chosen: Replay, consent: Consent, accepting: str) -> SnapshotError:
     headline = f"A snapshot at revision {chosen.revision} can be {'rescued' if chosen.rescue else 'made'}, but it may lack data."
     figures = summarize(chosen.rescue).describe() if chosen.rescue else ()
     summary = lines(headline, *figures, *chosen.losses, *chosen.notes)
@@ -179,6 +181,6 @@ def _undecided(chosen: Replay, decided: Decisions, accepting: str) -> SnapshotEr
         command(accepting),
         chosen.alternative,
     )
-    if decided.accept_loss or not chosen.may_lose:
+    if consent.allows(LossKind.REBUILD) or not chosen.may_lose:
         return SnapshotError(Problem("rescue-auth-unknown", "", summary, remedy))
     return SnapshotError(Problem("replay-would-lose-data", "", summary, remedy))

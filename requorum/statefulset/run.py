@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from requorum.changes.executor import Executor, Model
+from requorum.consent import LossKind
 from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.base_run import BaseRun
@@ -170,7 +171,7 @@ class StatefulSetRun(BaseRun):
         pods.update(self.work.abandoned, (name for name, _ in self.work.misplaced))
         if rebuild := self.work.rebuild:
             pods.update(rebuild.discarded)
-            if rebuild.request and self.inventory.decisions.accept_loss:
+            if rebuild.request and self.inventory.consent.allows(LossKind.REBUILD):
                 pods.update(rebuild.sources)
         return sorted(pods)
 

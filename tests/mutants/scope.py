@@ -12,7 +12,7 @@ REPORTS = ROOT / "reports/mutants"
 COMPLETE = (
     "requorum/consent.py",
     "requorum/diagnosis/assessment/selection.py",
-    "requorum/diagnosis/verdict/survivor.py",
+    "requorum/diagnosis/survivor.py",
 )
 """Every mutant of these modules is run."""
 

@@ -44,7 +44,7 @@ from requorum.imports import quick_imports
 
 with quick_imports():
     from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-    from requorum.diagnosis.verdict.loss import Loss
+    from requorum.diagnosis.loss import Loss
     from requorum.changes.executor import Model
     from requorum.engine.fixtures.cluster import Cluster
     from requorum.remote import testinfra_host

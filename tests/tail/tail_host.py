@@ -10,7 +10,7 @@ from typing import BinaryIO
 
 from requorum.changes import ChangeFailedError
 from requorum.changes.wal import CommitWal, VerifyOnCopy
-from requorum.diagnosis.verdict.survivor import candidates
+from requorum.diagnosis.survivor import candidates
 from requorum.engine.survey.member_data import compute_expected_state, predict_keys, read_data
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.data_dir import DataDir

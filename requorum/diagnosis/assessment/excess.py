@@ -8,15 +8,16 @@ A member that lagged can get a quorum from one that has lost its data, so a quor
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.audit.text import plural
-from requorum.decisions import Decisions
+from requorum.consent import Consent, LossKind, flags_for
+from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.assessment.choices import describe_choice, describe_writes
 from requorum.diagnosis.assessment.means import Compare
 from requorum.diagnosis.assessment.origins import find_blank_voters, revision_of
-from requorum.diagnosis.verdict.survivor import Candidate
+from requorum.diagnosis.survivor import Candidate
 from requorum.diagnosis.wording import as_sentence, lines, rerun_with
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.wal.fork import Fork, Writes
@@ -105,21 +106,25 @@ def find_excess(current: Sequence[HostFacts], kept: Kept | None, compare: Compar
     return sorted(found, key=_extent, reverse=True)
 
 
-def is_given_up(excess: Sequence[Excess], inventory: Inventory) -> bool:
-    """Return whether the operator accepts the loss of these writes. A key in the inventory may be from another outage."""
-    return inventory.flag_accepts_loss and not is_chosen(excess, inventory)
+def find_undecided(excess: Sequence[Excess], inventory: Inventory, begun: Collection[str]) -> list[Excess]:
+    """Return the writes that are not given up. An unfinished recovery is already replacing the hosts in `begun`."""
+    # Together with such a survivor, `--accept-loss` is meant for what the salvage loses.
+    consent = Consent(UNDECIDED) if is_chosen(excess, inventory) else inventory.consent
+    return [
+        member for member in excess if not consent.allows(LossKind.DAMAGED_MEMBER, is_remembered=member.host in begun)
+    ]
 
 
 def is_chosen(excess: Sequence[Excess], inventory: Inventory) -> bool:
     """Return whether the operator has named one of these members as the survivor, which calls for a salvage."""
-    return any(member.host == inventory.decisions.survivor for member in excess)
+    return inventory.consent.allows(LossKind.ORIGINAL_DATA, naming=[member.host for member in excess])
 
 
 def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
     """Return the choice between a salvage and the loss of these writes."""
     newest = excess[0]
     kept = newest.kept.name
-    salvage = Decisions(survivor=newest.host)
+    salvage = flags_for(LossKind.ORIGINAL_DATA, newest.host)
     give_up = Decisions(survivor=kept, accept_loss=True)
     summary = lines(
         f"It cannot start, but it has writes that {kept} lacks. {_describe_damage(newest.facts)}",

@@ -20,9 +20,7 @@ from requorum.diagnosis.assessment.origins import (
     is_restored,
     revision_of,
 )
-from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.diagnosis.restores import find_superseded
-from requorum.diagnosis.verdict.lineage import (
+from requorum.diagnosis.lineage import (
     find_stale_members,
     first_difference,
     has_advanced,
@@ -32,6 +30,8 @@ from requorum.diagnosis.verdict.lineage import (
     own_id,
     removals,
 )
+from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
+from requorum.diagnosis.restores import find_superseded
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of

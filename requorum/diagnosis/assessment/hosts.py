@@ -4,7 +4,7 @@ Invariant: data that could not be read is replaced without a decision only if th
 committed write. `excess` has compared what can be read of it. The WAL of a faulty member still counts when the survivor
 is chosen.
 
-This follows `selection` and `versions`. `verdict.survivor` never chooses a member that is found faulty here.
+This follows `selection` and `versions`. `diagnosis.survivor` never chooses a member that is found faulty here.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from requorum.consent import LossKind
 from requorum.diagnosis.assessment.histories import has_history, identity, is_damaged, voter_ids
 from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Means, recorded_details
 from requorum.diagnosis.assessment.origins import is_blank
 from requorum.diagnosis.assessment.selection import Selection, select_history
-from requorum.diagnosis.restores import find_superseded
-from requorum.diagnosis.verdict.lineage import first_difference, own_id
-from requorum.diagnosis.verdict.survivor import Candidate
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.lineage import first_difference, own_id
+from requorum.diagnosis.survivor import Candidate
+from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
@@ -36,9 +36,6 @@ DAMAGED_MAY_HAVE_MORE = "Its data is damaged, and may include writes that the me
 DAMAGED_HAS_MORE = "Its data is damaged, and has writes that the members that stay lack."
 BOOTSTRAPPED = "Its data is gone, and it has bootstrapped another cluster."
 OTHER_HISTORY = "Its data belongs to another history."
-
-NO_RESPONSE = Api(None, None, linear=False, error="")
-NO_DATA = DataDir(None, None, "", unwritten=True)
 
 
 class Standing(Enum):
@@ -89,37 +86,32 @@ def assess_discarded(selection: Selection) -> list[Assessment]:
     return [assess(facts) for facts in selection.discarded]
 
 
-def as_fenced(survey: Survey, selection: Selection) -> Survey:
-    """Return what the kept cluster has once the other histories are fenced. The plan is made for that cluster."""
-    kept, found, superseded = selection.kept, dict(survey), find_superseded(reached_hosts(survey))
-    for facts in reached_hosts(survey):
-        if facts in selection.discarded:
-            # The original data may still be near a bootstrapped one.
-            near = facts.machine.nearby_data if facts.name in selection.bootstrapped else ()
-            emptied = replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None)
-            move = facts.move if facts.move and facts.move.old else None  # Its member list no longer counts.
-            found[facts.name] = replace(emptied, move=move, machine=replace(facts.machine, nearby_data=near))
-        elif facts in selection.entangled:
-            found[facts.name] = replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=facts.on_disk)
-        elif has_history(facts) or facts.name in superseded:
-            continue
-        elif kept and facts.cluster_id not in (None, kept.best.cluster_id):
-            found[facts.name] = replace(facts, api=NO_RESPONSE, data=NO_DATA)
+def note_interference(survey: Survey, selection: Selection) -> Survey:
+    """Return the survey with what the running members of other histories do to the kept ones."""
+    # What these serve comes from the other cluster's leader, so only their disks count.
+    noted = {**survey, **{facts.name: as_stopped(facts, facts.on_disk) for facts in selection.entangled}}
     running = {identity(facts) for facts in selection.discarded if facts.processes}
-    if kept and running & set(map(identity, kept.hosts)):
-        found |= {f.name: replace(f, is_disturbed=True) for f in reached_hosts(found) if not f.api.is_healthy}
-    return found
+    if selection.kept and running & set(map(identity, selection.kept.hosts)):
+        for facts in reached_hosts(noted):
+            if not facts.api.is_healthy:
+                noted[facts.name] = replace(facts, is_disturbed=True)
+    return noted
 
 
-def without_bootstrapped(inventory: Inventory, survey: Survey) -> Survey:
-    """Return the survey for an abort, which must not take a discarded history for the result of the forced start.
+def as_stopped(facts: HostFacts, data: DataDir | None) -> HostFacts:
+    """Return the facts of a host with this data from its disk, and without the responses of its member."""
+    return replace(facts, api=Api(None, None, linear=False, error=""), v2=NOT_QUERIED, data=data)
+
+
+def find_discarded_before_abort(inventory: Inventory, survey: Survey) -> list[str]:
+    """Return the hosts with a discarded history, which an abort must not take for the result of the forced start.
 
     The markers of earlier releases do not record a bootstrapped cluster.
     """
     reached = reached_hosts(survey)
-    found = select_history(inventory, reached, Means(discarded=recorded_details(reached, HISTORIES)))
-    others = tuple(pair for pair in found.others if pair[0].best.name in found.bootstrapped and not found.problems)
-    return as_fenced(survey, replace(found, others=others))
+    selection = select_history(inventory, reached, Means(discarded=recorded_details(reached, HISTORIES)))
+    bootstrapped = [] if selection.problems else selection.bootstrapped
+    return [*(facts.name for facts in selection.settled), *bootstrapped]
 
 
 def find_begun_replacements(inventory: Inventory, survey: Survey) -> dict[str, str]:
@@ -155,7 +147,7 @@ def assess_hosts(
     """Assess the hosts within one history.
 
     Args:
-        current: The reached hosts whose members have not been removed.
+        current: The reached hosts of the kept history whose members have not been removed.
         sound: The result of `find_sound`.
         rejected: Why a member is replaced although its own facts show no fault, by host.
         given_up: The hosts that cannot start, and whose further writes the operator gives up.
@@ -209,13 +201,14 @@ def _judge_unreadable_data(
     facts: HostFacts, data: DataDir, inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate]
 ) -> str:
     """Return why unreadable data may be replaced; empty if it may not, since it could be the only copy of a write."""
-    if inventory.host(facts.name).lost:  # The operator has already decided about this host.
+    if inventory.consent.is_lost(facts.name):  # The operator has already decided about this host.
         return ""
     if data.unread or data.busy or facts.machine.data_hidden:
         return ""  # Data that was not fetched, was being written or is not mounted is not known to be damaged.
     if _is_redundant(facts, data, current, sound):
         return UNREADABLE
-    if _is_unknown_loss_accepted(inventory, current):
+    undamaged = [member.name for member in current if has_history(member) and not is_damaged(member)]
+    if inventory.consent.allows(LossKind.UNREADABLE_DATA, naming=undamaged):
         return DAMAGED_MAY_HAVE_MORE
     return ""
 
@@ -226,15 +219,6 @@ def _is_redundant(facts: HostFacts, data: DataDir, current: Sequence[HostFacts],
     if healthy:
         return _is_in_quorum(facts, data, healthy)
     return _is_on_disk(facts, data, current, sound)
-
-
-def _is_unknown_loss_accepted(inventory: Inventory, current: Sequence[HostFacts]) -> bool:
-    """Return whether the flags accept the loss and name a survivor with undamaged data.
-
-    Keys in the inventory are not enough, because they may be left from another outage.
-    """
-    undamaged = [facts.name for facts in current if has_history(facts) and not is_damaged(facts)]
-    return inventory.flag_accepts_loss and inventory.decisions.survivor in undamaged
 
 
 def _is_to_blame_for_crash(data: DataDir, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> bool:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.diagnosis.verdict.lineage import first_difference, own_id
-from requorum.diagnosis.verdict.unreachable import expected_host
+from requorum.diagnosis.lineage import first_difference, own_id
+from requorum.diagnosis.unreachable import expected_host
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts

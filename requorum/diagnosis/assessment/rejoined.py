@@ -9,6 +9,7 @@ keeps every write that this quorum has acknowledged.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from requorum.diagnosis.assessment.histories import History
@@ -16,8 +17,7 @@ from requorum.diagnosis.assessment.hosts import Assessment, Standing
 from requorum.diagnosis.assessment.selection import Selection
 from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.keep_stopped import stays_stopped
-from requorum.diagnosis.verdict.lineage import first_difference, is_half_forced
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.lineage import first_difference, is_half_forced
 from requorum.diagnosis.wording import lines, names_of
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
@@ -67,9 +67,9 @@ class RejoinedVoters:
         return [Assessment(facts.name, Standing.REJOINED, reason=reason) for facts in self.hosts]
 
 
-def find_rejoined_voters(survey: Survey) -> RejoinedVoters | None:
+def find_rejoined_voters(kept: Sequence[HostFacts]) -> RejoinedVoters | None:
     """Return the voters that have restored the quorum without their data; None if the facts show none."""
-    with_data = [f for f in reached_hosts(survey) if f.has_data and not (f.data is not None and f.data.unwritten)]
+    with_data = [f for f in kept if f.has_data and not (f.data is not None and f.data.unwritten)]
     rejoined = tuple(filter(_has_voted_without_data, with_data))
     others = [facts for facts in with_data if facts not in rejoined]
     if not rejoined or len(others) != 1 or not (survivor := others[0]).advisor.implies_control_plane:

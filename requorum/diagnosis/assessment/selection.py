@@ -3,7 +3,7 @@
 Invariant: a history is discarded only if the kept one is known to contain all of its writes, or if the operator has named
 the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a copy or a bootstrap.
 
-This follows the grouping in `histories`. It chooses a group of hosts, within which `verdict.survivor` may later choose one.
+This follows the grouping in `histories`. It chooses a group of hosts, within which `diagnosis.survivor` may later choose one.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.choices import describe_choice
 from requorum.diagnosis.assessment.excess import has_more_writes
@@ -27,8 +28,8 @@ from requorum.diagnosis.assessment.histories import (
 )
 from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Compare, Means, Shortfall, recorded_details
 from requorum.diagnosis.assessment.origins import find_owner, forced_changes, is_restored, revision_of
+from requorum.diagnosis.lineage import own_id
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import acceptance, command, lines, names_of, rerun_with
 from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.host import HostFacts
@@ -126,16 +127,12 @@ class Selection:
         """Return what is lost with the other histories. It has no counts, since they change while clients write."""
         names, mixed = names_of(self.discarded), names_of(self.entangled)
         text = f"The survivor has every write that is on {names}."
-        if is_loss_accepted(inventory) and (self.settled or self.losing or any(f.processes for f in self.discarded)):
+        may_lose = self.settled or self.losing or any(facts.processes for facts in self.discarded)
+        if may_lose and inventory.consent.allows(LossKind.OTHER_HISTORY):
             text = f"Any write that is only on {names} is lost, as {acceptance(inventory)} allows. It stays in the backups."
         elif not self.settled and all(history.is_blank for history, _ in self.others):
             text = f"The other cluster on {names} is discarded. No user has written to it."
         return lines(text, mixed and f"{mixed} is serving with that cluster, and keeps what it has received from it.")
-
-
-def is_loss_accepted(inventory: Inventory) -> bool:
-    """Return whether the operator has named a survivor and accepts the loss of what it lacks."""
-    return bool(inventory.etcd.survivor) and inventory.flag_or_key_accepts_loss
 
 
 def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> Selection:
@@ -165,7 +162,9 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     survivor = _propose_survivor(kept)
     if named and inventory.etcd.survivor:
         survivor = inventory.etcd.survivor
-    flags = Decisions(survivor=survivor, accept_loss=bool(selection.losing), replace=strangers)
+    flags = Decisions(survivor=survivor, replace=strangers)
+    if selection.losing:
+        flags |= flags_for(LossKind.OTHER_HISTORY, survivor)
     advice = _describe_recommendation(inventory, histories, keeping, kept, survivor)
     problem = ask_for_choice(selection, flags, "" if discarded else advice)
     return replace(selection, alternatives=_compare_alternatives(kept, histories, keeping), problems=(problem,))
@@ -189,6 +188,7 @@ def _group_undecided(
 ) -> list[History]:
     """Return the histories that there are to choose from."""
     hosts = _undecided_hosts(inventory, [facts for facts in reached if facts not in discarded])
+    chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
     owners = {}
     together = []
     alone = []
@@ -196,7 +196,7 @@ def _group_undecided(
         if not facts.forced_by_marker:
             owners[facts.name] = find_owner(facts, reached, inventory)
         # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
-        if facts.name == inventory.decisions.survivor and not facts.api.is_healthy and any(map(_is_disputed, hosts)):
+        if facts.name == chosen and not facts.api.is_healthy and any(map(_is_disputed, hosts)):
             alone.append(facts)
         else:
             together.append(facts)
@@ -219,8 +219,7 @@ def _find_originals(histories: Sequence[History]) -> Sequence[History]:
 def _find_named_history(inventory: Inventory, histories: Sequence[History]) -> History | None:
     """Return the history of the survivor that the operator has named; None if there is none that may be chosen.
 
-    A key in the inventory may be left from another outage, so only the flag can choose a copy or a bootstrapped cluster.
-    Not even the flag can choose one of those if no user has written to it.
+    A copy or a bootstrapped cluster takes more consent, and cannot be chosen at all if no user has written to it.
     """
     originals = _find_originals(histories)
     for history in histories:
@@ -228,7 +227,7 @@ def _find_named_history(inventory: Inventory, histories: Sequence[History]) -> H
             continue
         if history in originals and not history.is_copy:
             return history
-        if inventory.decisions.survivor and not history.is_blank:
+        if inventory.consent.allows(LossKind.ORIGINAL_DATA) and not history.is_blank:
             return history
     return None
 
@@ -248,7 +247,7 @@ def _is_discard_final(discarded: Sequence[HostFacts], reached: Sequence[HostFact
 def _is_decided(inventory: Inventory, selection: Selection, *, is_named: bool, needs_choice: bool) -> bool:
     """Return whether the operator has decided enough. A possible loss needs both a named survivor and its acceptance."""
     if selection.losing:
-        return is_named and inventory.flag_or_key_accepts_loss
+        return is_named and inventory.consent.allows(LossKind.OTHER_HISTORY)
     return is_named or not needs_choice
 
 
@@ -337,9 +336,10 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
         for facts in find_contenders(reached)
         if f"{own_id(facts) or 0:x}" not in replaced
         if not facts.machine.data_hidden  # It belongs to no history until it is mounted.
-        if not (facts.data and facts.data.error and inventory.host(facts.name).lost)
+        if not (facts.data and facts.data.error and inventory.consent.is_lost(facts.name))
     }
-    return [f for f in reached if f.name in names or (f.name == inventory.decisions.survivor and has_history(f))]
+    chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
+    return [facts for facts in reached if facts.name in names or (facts.name == chosen and has_history(facts))]
 
 
 def _recommend(inventory: Inventory, histories: Sequence[History], keeping: partial[Selection]) -> History:
@@ -372,7 +372,7 @@ def _rank(inventory: Inventory, history: History) -> tuple[int, ...]:
 
 def _is_unwanted(inventory: Inventory, history: History) -> bool:
     """Return whether all of its hosts are declared lost or to be replaced, perhaps before their data was known."""
-    return all(host.lost or host.replace for host in map(inventory.host, history.names))
+    return all(inventory.consent.is_lost(name) or inventory.host(name).replace for name in history.names)
 
 
 def _needs_choice(inventory: Inventory, kept: History, found: Selection) -> bool:
@@ -412,7 +412,7 @@ def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) ->
         for one, lacks in found.others
         if lacks.is_loss and one.best.cluster_id != kept.best.cluster_id
         if urls(one).isdisjoint(related)
-        and (one.best.processes or not (lacks.has_common_key or inventory.flag_accepts_loss))
+        and (one.best.processes or not (lacks.has_common_key or inventory.consent.allows(LossKind.UNRELATED_CLUSTER)))
         for name in one.names
         if not inventory.host(name).replace
     )

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.assessment.means import REPLACE, recorded_details
 from requorum.diagnosis.assessment.origins import revision_of
@@ -58,8 +59,9 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
     rejected = _reject_other_versions(groups, kept, ahead, has_majority=majority is not None)
     if has_alarm or kept != majority:
         rejected |= _reject_stopped_members(reached)
-    problems = _check_loss_accepted(inventory, kept, ahead)
-    return Disagreement(hosts, evidence, rejected, problems)
+    if ahead and not inventory.consent.allows(LossKind.DIVERGED_MEMBER):
+        return Disagreement(hosts, evidence, rejected, (_may_lose(kept, ahead),))
+    return Disagreement(hosts, evidence, rejected)
 
 
 def _find_disputed_versions(inventory: Inventory, healthy: Sequence[HostFacts], *, has_alarm: bool) -> list[Agreement]:
@@ -120,13 +122,6 @@ def _reject_stopped_members(reached: Sequence[HostFacts]) -> dict[str, str]:
     return {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
 
 
-def _check_loss_accepted(inventory: Inventory, kept: Agreement, ahead: Sequence[str]) -> tuple[Problem, ...]:
-    """Refuse to replace members that may be ahead, because only the operator may accept the loss of their writes."""
-    if ahead and not inventory.flag_or_key_accepts_loss:
-        return (_may_lose(kept, ahead),)
-    return ()
-
-
 def _groups(healthy: Sequence[HostFacts]) -> list[Agreement]:
     """Return the members that have the same data, the largest group first."""
     found = {facts.agreement for facts in healthy if facts.agreement}
@@ -137,7 +132,8 @@ def _groups(healthy: Sequence[HostFacts]) -> list[Agreement]:
 def _uncompared(inventory: Inventory, healthy: Sequence[HostFacts]) -> list[Agreement]:
     """Return a group for each member. Nothing vouches for any of them, unless the operator has chosen one."""
     names = frozenset(facts.name for facts in healthy)
-    is_chosen = inventory.etcd.survivor in names or (len(names) == 1 and recorded_details(healthy, REPLACE))
+    is_resumed = len(names) == 1 and recorded_details(healthy, REPLACE)
+    is_chosen = is_resumed or inventory.consent.allows(LossKind.CORRUPT_ALARM, naming=names)
     return [Agreement((f.name,), revision_of(f), names - {f.name}) for f in healthy] if is_chosen else []
 
 
@@ -160,7 +156,7 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
     """
     hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
     choices = [Decisions(survivor=name, accept_loss=any(name in one.ahead_of for one in groups)) for name in hosts]
-    lossless = [choice for choice in choices if not choice.accept_loss]
+    lossless = [choice for choice in choices if choice == Decisions(survivor=choice.survivor)]
     return Problem(
         "members-differ",
         "",
@@ -176,7 +172,8 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
 
 
 def _may_lose(kept: Agreement, richer: Sequence[str]) -> Problem:
-    accept, names = Decisions(accept_loss=True), ", ".join(kept.hosts)
+    accept = flags_for(LossKind.DIVERGED_MEMBER)
+    names = ", ".join(kept.hosts)
     return Problem(
         "diverged-member-ahead",
         "",

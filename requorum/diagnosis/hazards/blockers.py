@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
 from requorum.diagnosis.preflight.authentication import denial
-from requorum.diagnosis.verdict.survivor import candidates
-from requorum.diagnosis.verdict.unreachable import (
+from requorum.diagnosis.survivor import candidates
+from requorum.diagnosis.unreachable import (
     Survey,
     addresses_of_host,
     describe_listeners,
@@ -127,14 +128,18 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
         )
 
 
-def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str] = ()) -> list[Problem]:
+def other_recovery(
+    inventory: Inventory, survey: Survey, kept: Sequence[HostFacts], members: Collection[str] = ()
+) -> list[Problem]:
     """Return the unfinished recoveries whose effect cannot be determined.
 
     The survivor in a marker may have been forced and have accepted writes since. Until its data is known, no other data
     may be started or forced, and no other quorum may be continued. A recovery of a cluster with quorum has forced no
     member and is ignored.
 
-    `members` are the hosts of the running cluster. A survivor among them is judged like any other member.
+    Args:
+        kept: The reached hosts whose history is not discarded.
+        members: The hosts of the running cluster. A survivor among them is judged like any other member.
     """
     markers = {
         facts.name: facts.marker
@@ -143,16 +148,17 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
     }
     by_survivor = {marker.survivor: marker for marker in markers.values()}
     was_forced = any(facts.forced_by for facts in reached_hosts(survey))
-    is_decided = inventory.decisions.survivor and (inventory.flag_accepts_loss or not was_forced)
+    loss = LossKind.OTHER_FORCED_RECOVERY if was_forced else LossKind.OTHER_RECOVERY
+    is_decided = inventory.consent.allows(loss)
     if len(by_survivor) > 1 and len({marker.recovery for marker in markers.values()}) > 1 and not is_decided:
         summary = lines(
             "The hosts have markers of different recoveries.",
             *(f"{name}: recovery {m.recovery} by {m.operator}, survivor {m.survivor}." for name, m in markers.items()),
         )
         latest = max(markers.values(), key=lambda marker: marker.recovery).survivor
-        usable = sorted(members) or [c.name for c in candidates(reached_hosts(survey), keep_tail=True) if not c.refusal]
+        usable = sorted(members) or [c.name for c in candidates(kept, keep_tail=True) if not c.refusal]
         if name := inventory.etcd.survivor or (latest if latest in usable else next(iter(usable), "")):
-            keep = Decisions(survivor=name, accept_loss=was_forced)
+            keep = flags_for(loss, name)
             remedy = f"To keep the data of {name}, {rerun_with(keep)}."
             return [Problem("conflicting-recoveries", "", summary, remedy, keep, Evidence.OPERATOR_REQUEST)]
     return [
@@ -163,11 +169,13 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
             survey,
         )
         for survivor, marker in sorted(by_survivor.items())
-        if (reason := _why_data_is_unknown(survivor, inventory, survey))
+        if (reason := _why_data_is_unknown(survivor, inventory, survey, kept))
     ]
 
 
-def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[HostFacts]) -> list[Problem]:
+def removed_elsewhere(
+    inventory: Inventory, survey: Survey, kept: Sequence[HostFacts], fenced: Sequence[HostFacts]
+) -> list[Problem]:
     """Return why the members on `fenced` (see `lineage.fenced_without_marker`) may be neither started nor forced.
 
     The cluster that removed them may be running, and accepting writes, on any host whose data is not known.
@@ -177,10 +185,10 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
     problems = [
         forced_data_unavailable(host.name, f"The recovered cluster may be on this host. {reason}", inventory, survey)
         for host in inventory.etcd.hosts
-        if (reason := _why_data_is_unknown(host.name, inventory, survey))
+        if (reason := _why_data_is_unknown(host.name, inventory, survey, kept))
     ]
     known = host_addresses(inventory, survey)
-    present = {f.data.node_id for f in reached_hosts(survey) if f.data}
+    present = {f.data.node_id for f in kept if f.data}
     absent = {m.id: m for f in fenced if f.data for m in f.data.members if m.id not in present}
     problems += [
         replace(
@@ -226,8 +234,8 @@ def forced_data_unavailable(name: str, summary: str, inventory: Inventory, surve
     return replace(problem, remedy=remedy, decisions=lost)
 
 
-def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey) -> str:
-    """Return why a host's data is not known; empty if it was read, or is known to be gone."""
+def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey, kept: Sequence[HostFacts]) -> str:
+    """Return why a host's data is not known; empty if it was read or discarded, or is known to be gone."""
     if name not in survey:
         return "It is not in the inventory."
     facts = survey[name]
@@ -238,7 +246,7 @@ def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey) -> str
         return f"It {describe_absence(facts)} ({facts.reason})." + (
             f" Its etcd is still running: {listeners}" if listeners else ""
         )
-    if facts.data is not None and facts.data.error and not inventory.host(name).lost:
+    if facts in kept and facts.data is not None and facts.data.error and not inventory.consent.is_lost(name):
         return f"Its data cannot be read ({facts.data.error})."
     return ""
 

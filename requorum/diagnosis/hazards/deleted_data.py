@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum import invocation
-from requorum.decisions import Decisions
+from requorum.consent import LossKind, flags_for
 from requorum.diagnosis.hazards.other_process import member_processes
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import Process
@@ -41,7 +41,7 @@ def has_wal_elsewhere(facts: HostFacts, process: Process) -> bool:
 def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the members whose v2 keys may exist only in memory, because etcd does not keep its Raft snapshots open."""
     sound = {f.cluster_id for f in reached if f.api.is_healthy and not process_with_detached_files(f)}
-    accept = Decisions(accept_loss=True)
+    accept = flags_for(LossKind.OPEN_FILES)
     summary = "Its files were deleted while etcd was running. Older v2 keys may exist only in that process's memory."
     remedy = f"Do not stop or restart etcd. Save the v2 keys that you need with etcdctl, then {rerun_with(accept)}."
     return [

@@ -17,7 +17,7 @@ from requorum.problems import Evidence, Problem
 
 def with_hidden_data(problems: Sequence[Problem], reached: Sequence[HostFacts], inventory: Inventory) -> list[Problem]:
     """Return the problems of a refusal with hidden data as the first cause, and without what follows from it."""
-    causes = [one for facts in reached if not inventory.host(facts.name).lost for one in _check_visible(facts)]
+    causes = [one for facts in reached if not inventory.consent.is_lost(facts.name) for one in _check_visible(facts)]
     hidden = {cause.host for cause in causes}
 
     def follows(problem: Problem) -> bool:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from requorum import invocation
 from requorum.audit.text import plural
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import check_can_be_ended
-from requorum.diagnosis.verdict.unreachable import (
+from requorum.diagnosis.unreachable import (
     Survey,
     addresses_of_host,
     is_declared_lost,
@@ -83,10 +84,10 @@ def describe_other_data(facts: HostFacts) -> str:
 def chosen_copy(inventory: Inventory, survey: Survey) -> str:
     """Return the directory to put back because `--survivor` names its empty host; empty if there is none.
 
-    Only the operator knows that it is not an old copy. A `survivor` in the inventory may be left over, and does not count.
+    Only the operator knows that it is not an old copy.
     """
     reached = reached_hosts(survey)
-    named = [facts for facts in reached if facts.name == inventory.decisions.survivor]
+    named = [facts for facts in reached if facts.name == _chosen_host(inventory)]
     if any(facts.api.is_healthy for facts in reached):  # A quorum needs no copy whose writes it has.
         named = [replace(facts, nearby_data=facts.left_behind) for facts in named]
     return next((path for _, path, _ in _own_copies(named)), "")
@@ -103,7 +104,7 @@ def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:
 
     It is None for a damaged copy too. Only a real survey compares such data, and without that it would seem worthless.
     """
-    path, facts = chosen_copy(inventory, survey), survey.get(inventory.decisions.survivor)
+    path, facts = chosen_copy(inventory, survey), survey.get(_chosen_host(inventory))
     if not path or not isinstance(facts, HostFacts):
         return None
     data = next(copy.data for copy in facts.nearby_data if copy.folder == path)
@@ -126,25 +127,27 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return why there is no verdict while the chosen copy is not in place."""
     if not (path := chosen_copy(inventory, survey)):
         return []
-    facts = survey[inventory.decisions.survivor]
+    facts = survey[_chosen_host(inventory)]
     if isinstance(facts, HostFacts) and (problems := check_can_be_ended(facts)):
         return problems
     summary = f"{invocation.name('recovery')} first puts {path} back. The rest can be planned only after that."
-    return undecided_hosts(inventory, survey) or [Problem("data-not-in-place", inventory.decisions.survivor, summary)]
+    return undecided_hosts(inventory, survey) or [Problem("data-not-in-place", _chosen_host(inventory), summary)]
 
 
 def find_misplaced_data(
-    hosts: Iterable[HostFacts], inventory: Inventory, survey: Survey, revision: int = 0
+    emptied: Iterable[HostFacts], inventory: Inventory, kept: Sequence[HostFacts], revision: int = 0
 ) -> list[Problem]:
-    """Return the empty hosts that have something which may be newer than `revision`, unless its loss is accepted.
+    """Return the emptied hosts that have something which may be newer than `revision`, unless its loss is accepted.
 
-    That is the highest revision of a database that has its WAL, or 0 if there is none.
+    That is the highest revision of a database that has its WAL, or 0 if there is none. `kept` are the reached hosts
+    whose history is not discarded.
     """
-    if revision and _is_loss_accepted(inventory):
+    if revision and inventory.consent.allows(LossKind.MISPLACED_DATA):
         return []
-    problems, (path, keep) = [], _propose_copy(inventory, reached_hosts(survey))
-    for facts in hosts:
-        if not inventory.host(facts.name).lost and _may_have_newer_data(facts, revision):
+    problems = []
+    path, keep = _propose_copy(inventory, kept)
+    for facts in emptied:
+        if not inventory.consent.is_lost(facts.name) and _may_have_newer_data(facts, revision):
             summary, remedy = _explain(facts, revision)
             lose = "name its host with `--lost`" if keep else set_lost(facts.name)
             if keep:  # All hosts share this remedy, so that it is printed once.
@@ -158,18 +161,18 @@ def find_misplaced_data(
 
 
 def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, serving: HostFacts) -> list[Problem]:
-    """Return the empty hosts that have a copy of this cluster's data with writes that its quorum lacks.
+    """Return those of these hosts without a member that have a copy of this cluster's data with writes that its quorum lacks.
 
     If the quorum has continued with other entries, either history may be the right one, so no flag is recommended.
     """
-    if _is_loss_accepted(inventory):
+    if inventory.consent.allows(LossKind.MISPLACED_DATA):
         return []
     is_written = serving.api.status is None or serving.api.status.revision > 1
     problems = []
     ahead = []
     for facts in hosts:
         is_related = any(copy.data.cluster_id in (None, serving.cluster_id) for copy in facts.left_behind)
-        is_undecided = facts.left_behind and is_empty_host(facts) and not inventory.host(facts.name).lost
+        is_undecided = facts.left_behind and not inventory.consent.is_lost(facts.name)
         if is_undecided and (is_related or not is_written):
             ahead.append(replace(facts, nearby_data=facts.left_behind))
     keep = Decisions()
@@ -180,7 +183,7 @@ def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, 
         )
         if not (is_written and newest.extra and newest.extra.has_diverged):
             keep = Decisions(survivor=name)
-    abandon = Decisions(survivor=serving.name, accept_loss=True)
+    abandon = flags_for(LossKind.MISPLACED_DATA, serving.name)
     for facts in ahead:
         summary, remedy = _explain(facts, 0)
         if keep:
@@ -192,14 +195,17 @@ def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, 
     return problems
 
 
-def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revision: int) -> str:
+def describe_uninspected(
+    hosts: Iterable[HostFacts], emptied: Collection[str], inventory: Inventory, revision: int
+) -> str:
     """Return which possibly newer data is ignored by the operator's decision; empty if there is none."""
     described = []
     for facts in hosts:
-        is_lost = inventory.host(facts.name).lost
+        is_lost = inventory.consent.is_lost(facts.name)
+        is_given_up = is_lost or inventory.consent.allows(LossKind.MISPLACED_DATA)
         if facts.left_behind:
             described.append(describe_unused_copies(facts))
-        elif (is_lost or _is_loss_accepted(inventory)) and _may_have_newer_data(facts, revision):
+        elif is_given_up and facts.name in emptied and _may_have_newer_data(facts, revision):
             described.append(
                 f"{facts.name} is {'declared lost' if is_lost else 'not the survivor'}, "
                 f"so its data was not inspected. Writes that only it has are lost. {describe_other_data(facts)}"
@@ -213,8 +219,8 @@ def describe_unused_copies(facts: HostFacts) -> str:
     return f"{facts.name}: {extra} The cluster will not have them. The files are kept."
 
 
-def _is_loss_accepted(inventory: Inventory) -> bool:
-    return bool(inventory.decisions.survivor) and inventory.flag_accepts_loss
+def _chosen_host(inventory: Inventory) -> str:
+    return inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
 
 
 def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:
@@ -241,8 +247,8 @@ def _last_index(data: DataDir) -> int:
 
 def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[str, Decisions]:
     """Return the copy that is ahead of every member's data, with the flags that keep it. Both are empty if there is none."""
-    hosts = [facts for facts in reached if not inventory.host(facts.name).lost]
-    if inventory.decisions.survivor or not (copies := _own_copies(hosts)):
+    hosts = [facts for facts in reached if not inventory.consent.is_lost(facts.name)]
+    if _chosen_host(inventory) or not (copies := _own_copies(hosts)):
         return "", Decisions()
     name, path, best = copies[0]
 
@@ -266,9 +272,7 @@ def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[s
 def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
     """Return whether an empty host may have data beyond `revision`."""
     machine = facts.machine
-    return is_empty_host(facts) and (
-        bool(machine.nearby_data) or _has_uncompared_database(facts, revision) or machine.nearby_search_timed_out
-    )
+    return bool(machine.nearby_data) or _has_uncompared_database(facts, revision) or machine.nearby_search_timed_out
 
 
 def _has_uncompared_database(facts: HostFacts, revision: int) -> bool:
@@ -290,6 +294,8 @@ def _explain(facts: HostFacts, revision: int) -> tuple[str, str]:
         return summary, f"If it is this member's WAL, correct {conf.locate('wal-dir')}."
     if facts.machine.nearby_data:
         in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
+        if not is_empty_host(facts):
+            in_place = "the data in {} belongs to another history"
         summary = f"There is etcd data in {', '.join(facts.machine.nearby_data)}, but {in_place.format(conf.data_dir)}."
         summary = " ".join([summary, *map(describe_extra_writes, facts.left_behind)])
         if set(facts.machine.nearby_data) & set(facts.machine.volume_data):

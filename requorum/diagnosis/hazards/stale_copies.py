@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum.diagnosis.assessment.histories import are_contradictory
-from requorum.diagnosis.verdict.survivor import Candidate
-from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.diagnosis.survivor import Candidate
+from requorum.diagnosis.unreachable import Survey
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
 

@@ -163,13 +163,20 @@ def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
 
 def check_peer_urls(facts: HostFacts) -> list[Problem]:
     """Return the peer settings that cannot be adopted, because they lead elsewhere or contradict each other."""
-    data, conf, addresses = facts.data, facts.conf, facts.machine.addresses
+    data = facts.data
     own = next((m for m in data.members if m.id == data.node_id), None) if data and not facts.move else None
-    if own is not None and own.peer_urls and not set(own.peer_urls) & set(conf.peer_urls):
+    if own is not None and own.peer_urls and not set(own.peer_urls) & set(facts.conf.peer_urls):
         return [advertised_url_problem(facts, own)]
+    return [] if facts.api.is_healthy and not facts.move else check_peer_listener(facts)
+
+
+def check_peer_listener(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd does not listen at the peer URLs that it advertises."""
+    conf = facts.conf
+    addresses = facts.machine.addresses
     # A name, or an address behind NAT, may lead to any interface.
     at = {url: {h for h in [host_of(url)] if is_address(h) and h in (addresses or [h])} for url in conf.peer_urls}
-    if not at or any(listens_at(conf, url, at[url]) for url in at) or (facts.api.is_healthy and not facts.move):
+    if not at or any(listens_at(conf, url, at[url]) for url in at):
         return []
     bound = set(map(host_of, conf.get("listen-peer-urls").split(",")))
     if not (facts.move or facts.processes) and any(not ip or bound & {*ip, "0.0.0.0", "::"} for ip in at.values()):

@@ -10,10 +10,10 @@ from requorum.diagnosis.assessment.histories import has_history
 from requorum.diagnosis.assessment.origins import find_blank_voters
 from requorum.diagnosis.hazards.blockers import forced_data_unavailable
 from requorum.diagnosis.hazards.misplaced_data import describe_unused_copies
+from requorum.diagnosis.lineage import is_half_forced, removals
+from requorum.diagnosis.loss import NO_LOSS, SINCE_FORCED, Loss
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
-from requorum.diagnosis.verdict.lineage import is_half_forced, removals
-from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED, Loss
-from requorum.diagnosis.verdict.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
+from requorum.diagnosis.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
 from requorum.diagnosis.wording import as_sentence, lines, names_of, set_lost
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
@@ -148,19 +148,24 @@ def _is_inspected(facts: HostFacts | UnreachableHost) -> bool:
     return data is None or not data.error or bool(data.db or data.log or facts.forks)
 
 
-def find_lost_survivors(inventory: Inventory, survey: Survey, current: Sequence[HostFacts]) -> dict[str, LostSurvivor]:
+def find_lost_survivors(
+    inventory: Inventory, survey: Survey, current: Sequence[HostFacts], discarded: Mapping[str, str]
+) -> dict[str, LostSurvivor]:
     """Return the survivors of earlier recoveries whose data is gone or damaged, by host.
 
     This includes an unreachable host that is declared lost and that other hosts' markers list as the survivor. It
     applies only if the member list of `current` may be from before the forced start, because every write since is then
     lost. Once other members have joined, the survivor is a member like any other.
+
+    `discarded` has the reason for each host whose data belongs to another history.
     """
     reached, membership, found = reached_hosts(survey), _current_membership(current), dict[str, LostSurvivor]()
     for name, facts in survey.items():
         addresses = addresses_of_host(name, inventory, survey)
         if isinstance(facts, HostFacts):
-            marker = None if facts.api.is_healthy or not lacks_usable_data(facts) else _forcing_marker(facts, reached)
-            cause = as_sentence(describe_unusable_data(facts))
+            is_gone = name in discarded or (not facts.api.is_healthy and lacks_usable_data(facts))
+            marker = _forcing_marker(facts, reached) if is_gone else None
+            cause = discarded.get(name) or as_sentence(describe_unusable_data(facts))
             addresses |= _peer_addresses(facts)
         else:
             marker = _marker_naming(name, reached) if is_declared_lost(name, inventory, survey) else None
@@ -172,7 +177,7 @@ def find_lost_survivors(inventory: Inventory, survey: Survey, current: Sequence[
 
 def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return what the operator must decide before the writes of a lost survivor are treated as lost."""
-    undeclared = [survivor for survivor in lost.values() if not inventory.host(survivor.host).lost]
+    undeclared = [survivor for survivor in lost.values() if not inventory.consent.is_lost(survivor.host)]
     if not undeclared:
         return _possible_joiners(lost, inventory, survey)
     return [

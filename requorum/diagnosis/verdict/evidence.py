@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.ending import describe_state
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.hazards.left_behind import describe_data_left_behind
+from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.preflight.running import describe_quorum_of, is_in_quorum
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data
 from requorum.diagnosis.restores import find_superseded
-from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
+from requorum.diagnosis.unreachable import addresses_of_member, describe_listeners
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum
-from requorum.diagnosis.verdict.unreachable import addresses_of_member, describe_listeners
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.diagnosis.wording import Routine, as_sentence, member_name, member_names, names_of
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -43,7 +42,7 @@ def describe_failed_voter(voter: ClassifiedMember, *, is_unseen: bool) -> str:
 
 def describe_unserved_quorum(hosts: Hosts) -> tuple[str, ...]:
     """Describe the members that are in a quorum, although they do not serve at their advertised URLs."""
-    return tuple(f"{facts.name}: {describe_quorum_of(facts)}" for facts in hosts.current if is_in_quorum(facts))
+    return tuple(f"{facts.name}: {describe_quorum_of(facts)}" for facts in hosts.not_stale if is_in_quorum(facts))
 
 
 def describe_outage(outage: Outage) -> tuple[str, ...]:
@@ -65,8 +64,8 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
     subject = name if voter.host in ("", name) else f"{name} on {voter.host}"
     if voter.member in outage.unstarted:
         subject += " (added, no start recorded)"
-    if facts and (found := outage.hosts.assessments[facts.name]).standing in (Standing.APART, Standing.REJOINED):
-        return f"{subject}: {found.reason} {describe_state(facts)}"
+    if facts and facts.name in outage.hosts.discarded:
+        return f"{subject}: {outage.hosts.assessments[facts.name].reason} {describe_state(facts)}"
     surveyed = outage.survey.get(voter.host)
     if voter.state is MemberState.LOST and isinstance(surveyed, UnreachableHost):
         return f"{subject}: {describe_lost(surveyed)}"
@@ -89,7 +88,7 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
 
 
 def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
-    causes = dict.fromkeys(find_superseded(hosts.reached), "The cluster was restored without it")
+    causes = dict.fromkeys(find_superseded(hosts.kept), "The cluster was restored without it")
     return tuple(
         f"{facts.name}: {causes.get(facts.name, 'Its member was removed')}, according to {hosts.removed_by[facts.name]}. "
         f"{_describe_stale_data(facts)} It must be fenced before anything else."

@@ -6,12 +6,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from functools import cached_property
 
-from requorum.diagnosis.assessment.excess import Excess, find_excess, find_kept, is_given_up
+from requorum.consent import LossKind
+from requorum.diagnosis.assessment.excess import Excess, find_excess, find_kept, find_undecided
 from requorum.diagnosis.assessment.hosts import (
+    BOOTSTRAPPED,
     OTHER_HISTORY,
     REQUESTED,
     Assessment,
@@ -22,12 +25,9 @@ from requorum.diagnosis.assessment.hosts import (
 )
 from requorum.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
 from requorum.diagnosis.assessment.versions import Disagreement, find_disagreement
+from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
-from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.diagnosis.preflight.stopped import check_running, has_failed, is_to_start
-from requorum.diagnosis.restores import find_restored_cluster
-from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
-from requorum.diagnosis.verdict.lineage import (
+from requorum.diagnosis.lineage import (
     JoinRollback,
     can_follow,
     find_stale_members,
@@ -35,14 +35,19 @@ from requorum.diagnosis.verdict.lineage import (
     own_id,
     unfinished_join_rollback,
 )
-from requorum.diagnosis.verdict.survivor import Candidate, candidates
-from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, reached_hosts
+from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
+from requorum.diagnosis.preflight.stopped import check_running, has_failed, is_to_start
+from requorum.diagnosis.restores import find_restored_cluster
+from requorum.diagnosis.survivor import Candidate, candidates
+from requorum.diagnosis.unreachable import Survey, is_declared_lost, reached_hosts
+from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
 from requorum.diagnosis.verdict.unstarted import (
     accepts_connections,
     is_in_every_quorum,
     is_unannounced,
     unstarted_on_disk,
 )
+from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member, MemberList
@@ -83,9 +88,27 @@ class ClassifiedMember:
 
 
 @dataclass(frozen=True)
-class Hosts:
+class Surveyed:
+    """What was read from the hosts, before any data is judged."""
+
     inventory: Inventory
     survey: Survey
+    means: Means
+
+    @cached_property
+    def reached(self) -> list[HostFacts]:
+        return reached_hosts(self.survey)
+
+
+@dataclass(frozen=True)
+class Hosts(Surveyed):
+    """The hosts, compared with the kept history.
+
+    The facts of a discarded host are those of the other history. So a rule about members or their data must take its hosts
+    from `kept` or `current`, and only one about machines, fences or markers from `reached`.
+    """
+
+    discarded: Collection[str]
     assessments: Mapping[str, Assessment]
     removed_by: Mapping[str, str]
     """For each stale host, a host whose cluster has removed its member."""
@@ -97,17 +120,10 @@ class Hosts:
     """A rollback of a join that an earlier run began and did not finish."""
     disagreement: Disagreement | None
     """What is done about healthy members that differ."""
-    means: Means
     excess: tuple[Excess, ...] = ()
     """The writes that only members have which cannot start."""
-
-    @property
-    def undecided_excess(self) -> tuple[Excess, ...]:
-        """Those of `excess` that neither the operator nor an unfinished recovery has discarded."""
-        if is_given_up(self.excess, self.inventory):
-            return ()
-        begun = find_begun_replacements(self.inventory, self.survey)
-        return tuple(excess for excess in self.excess if excess.host not in begun)
+    undecided_excess: tuple[Excess, ...] = ()
+    """Those of `excess` that neither the operator nor an unfinished recovery has given up."""
 
     def having(self, standing: Standing) -> dict[str, Assessment]:
         return {name: one for name, one in self.assessments.items() if one.standing is standing}
@@ -128,12 +144,31 @@ class Hosts:
         return [facts for facts in self.reached if facts.name in self.removed_by]
 
     @property
-    def reached(self) -> list[HostFacts]:
-        return reached_hosts(self.survey)
+    def not_stale(self) -> list[HostFacts]:
+        return [facts for facts in self.reached if facts.name not in self.removed_by]
 
     @property
+    def kept(self) -> list[HostFacts]:
+        return [facts for facts in self.reached if facts.name not in self.discarded]
+
+    @cached_property
     def current(self) -> list[HostFacts]:
-        return [facts for facts in self.reached if facts.name not in self.removed_by]
+        """The reached hosts that are neither discarded nor stale."""
+        return [facts for facts in self.kept if facts.name not in self.removed_by]
+
+    @property
+    def emptied(self) -> set[str]:
+        """The hosts that have lost their member's data, even if they have bootstrapped another cluster since."""
+        bootstrapped = {name for name in self.discarded if self.assessments[name].reason == BOOTSTRAPPED}
+        return bootstrapped | {facts.name for facts in self.kept if is_empty_host(facts)}
+
+    def host_of(self, member: Member | DbMember) -> str:
+        return host_of(member, self.inventory, self.survey, self.discarded)
+
+    def has_damaged_data(self, facts: HostFacts) -> bool:
+        """Return whether a host's data cannot be read. Once it is discarded or declared lost, its data counts as gone."""
+        is_given_up = facts.name in self.discarded or self.inventory.consent.is_lost(facts.name)
+        return facts.data is not None and bool(facts.data.error) and not is_given_up
 
     @property
     def healthy(self) -> list[HostFacts]:
@@ -216,10 +251,7 @@ class Outage:
     @property
     def hostless(self) -> tuple[Member, ...]:
         """Those of `unstarted` that have no host in the inventory, and at whose URLs nothing responds."""
-        inventory, survey = self.hosts.inventory, self.survey
-        return tuple(
-            m for m in self.unstarted if not host_of(m, inventory, survey) and not accepts_connections(m, survey)
-        )
+        return tuple(m for m in self.unstarted if not self.hosts.host_of(m) and not accepts_connections(m, self.survey))
 
     @property
     def unverified(self) -> tuple[Member, ...]:
@@ -247,18 +279,14 @@ def may_join(inventory: Inventory, name: str) -> bool:
     return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
 
 
-def has_damaged_data(facts: HostFacts, inventory: Inventory) -> bool:
-    """Return whether a host's data cannot be read. Once the host is declared lost, its data counts as gone instead."""
-    return facts.data is not None and bool(facts.data.error) and not inventory.host(facts.name).lost
-
-
 def classify(
     inventory: Inventory, survey: Survey, means: Means = NO_MEANS, discarded: Iterable[Assessment] = ()
 ) -> Hosts:
-    """Classify the hosts of one history. Those that are `discarded` must have no data in the survey."""
-    reached = reached_hosts(survey)
-    removed_by = find_stale_members(reached)
-    current = [facts for facts in reached if facts.name not in removed_by]
+    """Classify the hosts. Those that are `discarded` have their assessments already, and their data does not count."""
+    apart = {assessment.host: assessment for assessment in discarded}
+    kept = [facts for facts in reached_hosts(survey) if facts.name not in apart]
+    removed_by = find_stale_members(kept)
+    current = [facts for facts in kept if facts.name not in removed_by]
     unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
     ranked = [c for c in candidates(current, keep_tail=inventory.etcd.keep_tail) if c.name not in unwritten]
     disagreement, rejected = None, {}
@@ -266,32 +294,45 @@ def classify(
         disagreement = find_disagreement(inventory, current)
         rejected = {f.name: REQUESTED for f in current if inventory.host(f.name).replace and f.api.is_healthy}
         rejected.update(disagreement.rejected if disagreement else {})
-    assessed = {assessment.host: assessment for assessment in discarded}
     sound = find_sound(inventory, survey, ranked)
-    undiscarded = [facts for facts in current if facts.name not in assessed]
-    excess = find_excess(undiscarded, find_kept(inventory, undiscarded, sound), means.compare)
-    ahead = [member.host for member in excess if is_given_up(excess, inventory)]
+    excess = find_excess(current, find_kept(inventory, current, sound), means.compare)
+    undecided = find_undecided(excess, inventory, find_begun_replacements(inventory, survey))
+    ahead = [member.host for member in excess if member not in undecided]
     own = assess_hosts(inventory, survey, current, sound, rejected, ahead)
-    assessed = {assessment.host: assessment for assessment in own} | assessed
-    # The comparison has dealt with the data of an earlier survivor, unless that is gone.
-    given_up = {name for name, one in assessed.items() if one.reason == OTHER_HISTORY and inventory.flag_accepts_loss}
-    restored = find_restored_cluster(reached)
-    since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
-    lost_survivors = find_lost_survivors(inventory, survey, current)
+    assessed = {assessment.host: assessment for assessment in own} | apart
     return Hosts(
         inventory=inventory,
         survey=survey,
+        discarded=apart.keys(),
         assessments=assessed,
         removed_by=removed_by,
-        lost_survivors={
-            name: lost for name, lost in lost_survivors.items() if lost.recovery >= since and name not in given_up
-        },
+        lost_survivors=_find_lost_survivors(inventory, survey, kept, current, apart),
         candidates=tuple(replace(c, fault=assessed[c.name].reason) for c in ranked),
         join_rollback=unfinished_join_rollback(current),
         disagreement=disagreement,
         means=means,
         excess=tuple(excess),
+        undecided_excess=tuple(undecided),
     )
+
+
+def _find_lost_survivors(
+    inventory: Inventory,
+    survey: Survey,
+    kept: list[HostFacts],
+    current: list[HostFacts],
+    apart: Mapping[str, Assessment],
+) -> dict[str, LostSurvivor]:
+    """Return the survivors of earlier recoveries whose writes are gone, unless that loss has been dealt with."""
+    restored = find_restored_cluster(kept)
+    since = restored.marker.recovery if restored else ""  # A restore has discarded the writes of any earlier survivor.
+    reasons = {name: assessment.reason for name, assessment in apart.items()}
+    lost_survivors = {}
+    for name, lost in find_lost_survivors(inventory, survey, current, reasons).items():
+        was_compared = reasons.get(name) == OTHER_HISTORY
+        if lost.recovery >= since and not (was_compared and inventory.consent.allows(LossKind.EARLIER_SURVIVOR)):
+            lost_survivors[name] = lost
+    return lost_survivors
 
 
 def classify_quorum(hosts: Hosts) -> Quorum:
@@ -348,7 +389,7 @@ def _find_out_of_space(hosts: Hosts, healthy: list[HostFacts], anchor: HostFacts
 
 def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_written: bool) -> ClassifiedMember:
     """Classify one member of a cluster that has quorum. The first rule that applies wins."""
-    _, host, facts = _locate(member, hosts.inventory, hosts.survey)
+    _, host, facts = _locate(member, hosts, hosts.survey)
     if _is_abandoned(member, host, facts, hosts.survey):
         return ClassifiedMember(member, "", None, MemberState.NEVER_STARTED)
     if facts is None:
@@ -375,13 +416,13 @@ def _classify_by_data(
     member: Member, facts: HostFacts, hosts: Hosts, listed: MemberList, *, is_written: bool
 ) -> MemberState:
     """Return the state of a member that does not respond. It keeps its data if it can follow the leader with that."""
-    if can_follow(facts, member, listed, written=is_written):
+    if facts.name not in hosts.discarded and can_follow(facts, member, listed, written=is_written):
         # A start is not enough for these: a learner has to be promoted, and a moved member needs its new URLs.
         if _is_awaiting_recovery(facts, hosts) or member.is_learner or facts.move is not None:
             return MemberState.JOINING
         return MemberState.INTACT
     # A voter's unreadable data may have the only copy of a write. No commit depends on a learner.
-    if has_damaged_data(facts, hosts.inventory) and not member.is_learner:
+    if hosts.has_damaged_data(facts) and not member.is_learner:
         return MemberState.DAMAGED
     return MemberState.NO_USABLE_DATA
 
@@ -400,12 +441,12 @@ def _is_repair_unfinished(hosts: Hosts) -> bool:
 
 
 def _has_own_fault(facts: HostFacts, hosts: Hosts) -> bool:
-    return is_to_start(facts) or has_failed(facts) or bool(check_running([facts], hosts.current))
+    return is_to_start(facts) or has_failed(facts) or bool(check_running([facts], hosts.not_stale))
 
 
 def classify_outage(hosts: Hosts) -> Outage:
     """Classify the voters that the newest WAL lists. There must be at least one candidate."""
-    inventory, ranked = hosts.inventory, hosts.candidates
+    ranked = hosts.candidates
     newest = max([c for c in ranked if not c.half_forced] or ranked, key=lambda c: (c.last, not c.fault))
     survey, stale_copies = (hosts.survey, []) if newest.refusal else drop_stale_copies(hosts.survey, newest)
     voters = voters_of(newest.members)
@@ -414,7 +455,7 @@ def classify_outage(hosts: Hosts) -> Outage:
     intact = frozenset(c.name for c in with_data if not c.half_forced)
     half_forced = frozenset(c.name for c in with_data if c.half_forced)
     data = next(facts.data for facts in hosts.current if facts.name == newest.name and facts.data is not None)
-    unstarted = unstarted_on_disk(data, hosts.reached)
+    unstarted = unstarted_on_disk(data, hosts.kept)
 
     def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
         if not host and member in unstarted and not accepts_connections(member, survey):
@@ -427,9 +468,9 @@ def classify_outage(hosts: Hosts) -> Outage:
             return MemberState.HALF_FORCED
         if host in intact:
             return MemberState.INTACT
-        return MemberState.DAMAGED if has_damaged_data(facts, inventory) else MemberState.NO_USABLE_DATA
+        return MemberState.DAMAGED if hosts.has_damaged_data(facts) else MemberState.NO_USABLE_DATA
 
-    located = [_locate(member, inventory, survey) for member in voters]
+    located = [_locate(member, hosts, survey) for member in voters]
     return Outage(
         hosts=hosts,
         survey=survey,
@@ -450,8 +491,8 @@ def _is_host_for(member: Member, host: str, facts: HostFacts | None) -> bool:
     return own_id(facts) == member.id or set(facts.conf.peer_urls) == set(member.peer_urls)
 
 
-def _locate(member: Member, inventory: Inventory, survey: Survey) -> tuple[Member, str, HostFacts | None]:
-    host = host_of(member, inventory, survey)
+def _locate(member: Member, hosts: Hosts, survey: Survey) -> tuple[Member, str, HostFacts | None]:
+    host = hosts.host_of(member)
     facts = survey.get(host)
     return member, host, facts if isinstance(facts, HostFacts) else None
 

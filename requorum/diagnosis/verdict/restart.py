@@ -10,10 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
-from requorum.diagnosis.addresses import without_moved
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
+from requorum.diagnosis.lineage import can_follow
+from requorum.diagnosis.loss import Loss
 from requorum.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
 from requorum.diagnosis.preflight.space import check_not_full
 from requorum.diagnosis.preflight.start_failures import check_certificates, down_reasons, in_start_order
@@ -31,16 +33,16 @@ from requorum.diagnosis.preflight.stopped import (
     is_to_start,
     recorded_start,
 )
-from requorum.diagnosis.verdict.lineage import can_follow
-from requorum.diagnosis.verdict.loss import Loss
-from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
-from requorum.diagnosis.verdict.names import Verdict
-from requorum.diagnosis.verdict.unreachable import (
+from requorum.diagnosis.unreachable import (
     Survey,
     expected_host,
     shows_signs_of_life,
     unreachable_member_problem,
 )
+from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
+from requorum.diagnosis.verdict.moves import without_moved
+from requorum.diagnosis.verdict.names import Verdict
+from requorum.diagnosis.verdict.result import ChosenForce
 from requorum.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
@@ -72,16 +74,6 @@ class Restart:
 class RestartPlan:
     ahead: tuple[str, ...] = ()
     """The hosts that are replaced although they have committed more than any member of the restarted cluster has."""
-
-
-@dataclass(frozen=True)
-class ChosenForce:
-    """A forced start that only `--survivor` calls for: the members with intact data are a majority."""
-
-    verdict: Verdict = Verdict.RESTARTABLE
-    """The state that the cluster is really in."""
-    causes: tuple[Problem, ...] = ()
-    """Why those members do not serve. The forced start may leave that as it is."""
 
 
 @dataclass(frozen=True)
@@ -132,7 +124,7 @@ def _is_overruled_by_survivor(outage: Outage, members: list[HostFacts]) -> bool:
     # The restarted cluster would lack the data that the operator wants to keep.
     if not _has_named_data(outage.hosts, {facts.name for facts in members}):
         return True
-    if not outage.hosts.inventory.decisions.survivor:
+    if not outage.hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY):
         return False
     # With `--survivor`, the quorum must not depend on a start that has already failed.
     not_failed = [facts for facts in members if not has_start_failed(facts)]
@@ -215,7 +207,7 @@ def check_forceable(outage: Outage) -> list[Problem]:
     hosts = outage.hosts
     startable = list(_find_startable(outage).values())
     intact = [facts for facts in hosts.current if facts.name in outage.intact]
-    causes = check_running(intact, hosts.current)
+    causes = check_running(intact, hosts.not_stale)
     if _is_force_confirmed(outage):
         return causes
     have = "1 member has its data" if len(intact) == 1 else f"{len(intact)} members have their data"
@@ -225,7 +217,7 @@ def check_forceable(outage: Outage) -> list[Problem]:
         causes += [problem for facts in startable for problem in check_startable(facts)]
         return [*causes, Problem("members-stopped", "", summary, f"Do not force a new cluster. {_NOT_IN_THIS_RUN}")]
     causes += [problem for facts in startable if not is_stopped(facts) for problem in down_reasons(facts)]
-    if hosts.inventory.decisions.survivor:
+    if hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY):
         return causes
     if causes := _add_own_causes(causes, intact, hosts):
         return causes
@@ -240,7 +232,7 @@ def check_forceable(outage: Outage) -> list[Problem]:
 def find_chosen_force(outage: Outage) -> ChosenForce | None:
     """Return what `--survivor` overrules, for an outage that `plan_restart` does not end; None if a force is needed anyway."""
     hosts = outage.hosts
-    if not hosts.inventory.decisions.survivor or not _can_form_quorum(outage):
+    if not hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY) or not _can_form_quorum(outage):
         return None
     startable = list(_find_startable(outage).values())
     causes = _add_own_causes([], startable, hosts)
@@ -277,7 +269,7 @@ def can_restart(member: HostFacts, hosts: Hosts) -> bool:
     Another history or an emptied voter could win the election that follows, and a working quorum may need this member.
     """
     emptied = [facts for facts in hosts.current if facts.name in hosts.having(Standing.EMPTY) and not facts.fenced]
-    if hosts.having(Standing.APART) or hosts.stale or emptied:
+    if hosts.discarded or hosts.stale or emptied:
         return False
     others = [facts for facts in hosts.current if facts.name != member.name]
     working = [facts for facts in others if facts.api.is_healthy or is_in_quorum(facts)]
@@ -305,16 +297,18 @@ def _cannot_continue_problem(outage: Outage, unfit: list[HostFacts]) -> Problem:
 
 def forceable_hosts(outage: Outage) -> frozenset[str]:
     """Return the hosts that may be the survivor. One on which etcd exits is no alternative to that of `--survivor`."""
-    typed = outage.hosts.inventory.decisions.survivor
+    is_chosen = outage.hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY)
     others = (facts for facts in outage.hosts.current if facts.name != outage.hosts.inventory.etcd.survivor)
-    exiting = {facts.name for facts in others if has_crashed_again(facts) or (typed and is_exiting(facts))}
+    exiting = {facts.name for facts in others if has_crashed_again(facts) or (is_chosen and is_exiting(facts))}
     return (outage.intact | outage.half_forced) - exiting
 
 
 def check_survivor_starts(name: str, hosts: Hosts) -> list[Problem]:
     """Return a problem if the forced start would fail as the last start has. `--survivor` overrules that."""
-    unnamed = (facts for facts in hosts.current if facts.name == name != hosts.inventory.decisions.survivor)
-    return [exit_problem(facts) for facts in unnamed if is_start_futile(facts, may_lack_quorum=True)]
+    if hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY, naming=[name]):
+        return []
+    survivors = (facts for facts in hosts.current if facts.name == name)
+    return [exit_problem(facts) for facts in survivors if is_start_futile(facts, may_lack_quorum=True)]
 
 
 def _check_starts_help(outage: Outage, members: list[HostFacts]) -> list[Problem]:
@@ -332,7 +326,7 @@ def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
     summary = f"etcd does not respond, but it still has its data. {describe_failure(facts)}"
     if is_stopped(facts):
         return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
-    causes = [*down_reasons(facts), *check_running([facts], hosts.current)]
+    causes = [*down_reasons(facts), *check_running([facts], hosts.not_stale)]
     if is_exiting(facts):
         return [exit_problem(facts)]
     return _add_own_causes(causes, [facts], hosts) or _describe_unknown_cause([facts], hosts)
@@ -362,7 +356,7 @@ def _describe_copies(members: list[HostFacts], quorum: int) -> str:
 
 
 def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
-    data = {facts.name: facts.data for facts in hosts.current if facts.data}
+    data = {facts.name: facts.data for facts in hosts.current if facts.data and not facts.data.unwritten}
     end = max(max(one.last_committed, one.last[1] if one.last else 0) for name, one in data.items() if name in keeping)
     return {
         name: f"It has committed Raft index {one.last_committed}, but the members that stay end at index {end}."
@@ -374,11 +368,12 @@ def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
 def _is_loss_accepted(hosts: Hosts, name: str) -> bool:
     """Return whether a host's writes may be dropped. For unreadable data, declaring the host lost says so too."""
     is_unreadable = any(facts.name == name and facts.data and facts.data.error for facts in hosts.current)
-    return hosts.inventory.flag_or_key_accepts_loss or (is_unreadable and hosts.inventory.host(name).lost)
+    consent = hosts.inventory.consent
+    return consent.allows(LossKind.DIVERGED_MEMBER) or (is_unreadable and consent.is_lost(name))
 
 
 def _ahead_problem(name: str, gap: str) -> Problem:
-    accept = Decisions(accept_loss=True)
+    accept = flags_for(LossKind.DIVERGED_MEMBER)
     remedy = lines(
         "The other members' disks may have been reverted. If their newer data exists, put it back and rerun.",
         f"To continue without those writes, {rerun_with(accept)}. This member's data is backed up.",
@@ -393,8 +388,9 @@ def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:
 
 def _has_named_data(hosts: Hosts, members: set[str]) -> bool:
     """Return whether these members include the named survivor, or have all the data of one that `--survivor` names."""
-    extents, typed = {one.name: one.extent for one in hosts.candidates}, hosts.inventory.decisions.survivor
-    is_continued = typed in extents and any(extents[name] >= extents[typed] for name in members)
+    extents = {candidate.name: candidate.extent for candidate in hosts.candidates}
+    chosen = hosts.inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
+    is_continued = chosen in extents and any(extents[name] >= extents[chosen] for name in members)
     return is_continued or hosts.inventory.etcd.survivor in (None, "", *members)
 
 

@@ -11,15 +11,16 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.excess import ask_about_excess
 from requorum.diagnosis.assessment.histories import has_history
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.origins import is_empty_control_plane
-from requorum.diagnosis.assessment.selection import is_loss_accepted
 from requorum.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
+from requorum.diagnosis.lineage import fenced_without_marker, find_stale_members
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
 from requorum.diagnosis.preflight.running import check_process, is_in_quorum
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
@@ -27,14 +28,11 @@ from requorum.diagnosis.preflight.start_failures import (
     check_certificates,
     describe_unusable_data,
     hosts_with_alarm,
+    lacks_usable_data,
 )
 from requorum.diagnosis.preflight.stopped import check_running, is_stopped, is_to_start
-from requorum.diagnosis.verdict.data_loss import unaccepted_losses
-from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
-from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
-from requorum.diagnosis.verdict.restart import can_leave_unreachable, can_restart, check_failed_member
-from requorum.diagnosis.verdict.survivor import ask_for_salvage
-from requorum.diagnosis.verdict.unreachable import (
+from requorum.diagnosis.survivor import ask_for_salvage
+from requorum.diagnosis.unreachable import (
     addresses_of_host,
     connection_problems,
     is_declared_lost,
@@ -44,6 +42,9 @@ from requorum.diagnosis.verdict.unreachable import (
     unreachable_host_problem,
     unreachable_member_problem,
 )
+from requorum.diagnosis.verdict.data_loss import unaccepted_losses
+from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, Surveyed
+from requorum.diagnosis.verdict.restart import can_leave_unreachable, can_restart, check_failed_member
 from requorum.diagnosis.wording import (
     RERUN,
     as_sentence,
@@ -77,26 +78,26 @@ def all_objections(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Pro
 # Rules for every cluster
 
 
-def no_host_reached(hosts: Hosts) -> list[Problem]:
+def no_host_reached(hosts: Surveyed) -> list[Problem]:
     if hosts.reached:
         return []
     summary = "No host of the inventory could be reached."
     return [Problem("no-host-reachable", "", summary), *connection_problems(hosts.survey)]
 
 
-def runtime_conflict(hosts: Hosts) -> list[Problem]:
+def runtime_conflict(hosts: Surveyed) -> list[Problem]:
     """Refuse if etcd is run in two ways on a host, or not in the way that the inventory declares."""
     return runtime_conflicts(hosts.reached, hosts.inventory.etcd.runtime)
 
 
-def unsupported_host(hosts: Hosts) -> list[Problem]:
+def unsupported_host(hosts: Surveyed) -> list[Problem]:
     """Refuse if the facts of a host cannot be trusted, or its etcd cannot be operated."""
     return blockers.find_blockers(hosts.reached, hosts.inventory)
 
 
-def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
+def data_only_in_open_files(hosts: Surveyed) -> list[Problem]:
     """Refuse if data exists only in files that a running etcd has open, or has yet to be put back."""
-    v2_loss = [] if hosts.inventory.flag_accepts_loss else deleted_data.find_v2_loss(hosts.reached)
+    v2_loss = [] if hosts.inventory.consent.allows(LossKind.OPEN_FILES) else deleted_data.find_v2_loss(hosts.reached)
     return (
         v2_loss
         or deleted_data.find_deleted_data(hosts.survey)
@@ -104,7 +105,7 @@ def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
     )
 
 
-def check_stoppable(hosts: Hosts, down: Sequence[str], fenced: Sequence[str]) -> list[Problem]:
+def check_stoppable(hosts: Surveyed, down: Sequence[str], fenced: Sequence[str]) -> list[Problem]:
     """Refuse a plan that fences a process before its deleted files are saved, or that involves one which is stuck in I/O."""
     unsaved = deleted_data.processes_to_save(hosts.reached, accepts_loss=True).keys() & set(fenced)
     problems = [one for f in hosts.reached if f.name in unsaved for one in deleted_data.check_data_directory(f)]
@@ -112,12 +113,13 @@ def check_stoppable(hosts: Hosts, down: Sequence[str], fenced: Sequence[str]) ->
     return problems + [one for one in check_running(involved, ()) if one.code == "disk-not-responding"]
 
 
-def client_url_shared(hosts: Hosts) -> list[Problem]:
+def client_url_shared(hosts: Surveyed) -> list[Problem]:
     """Refuse if hosts advertise the same first client URL, such as that of a load balancer."""
     by_url: dict[str, list[HostFacts]] = {}
-    for facts in hosts.current:
+    stale = find_stale_members(hosts.reached)
+    for facts in hosts.reached:
         for url in facts.conf.client_urls[:1]:
-            if urls.host_of(url) not in urls.THIS_MACHINE:
+            if facts.name not in stale and urls.host_of(url) not in urls.THIS_MACHINE:
                 by_url.setdefault(url, []).append(facts)
     return [
         Problem(
@@ -136,7 +138,7 @@ def client_url_shared(hosts: Hosts) -> list[Problem]:
     ]
 
 
-def data_not_read(hosts: Hosts) -> list[Problem]:
+def data_not_read(hosts: Surveyed) -> list[Problem]:
     """Refuse if a reached host did not deliver its data.
 
     That data may be the newest, even if the host is declared lost. No member may be forced, removed or moved aside
@@ -179,14 +181,13 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
     found = [replace(problem, host=facts.name) for facts in bare if facts.advisor.implies_control_plane]
     if not found:
         return []
-    emptied = misplaced_data.find_misplaced_data(hosts.current, hosts.inventory, hosts.survey)
-    nearby = left_behind.find_data_left_behind(hosts.current) or emptied
+    nearby = left_behind.find_data_left_behind(hosts.current) or _find_misplaced_data(hosts, hosts.not_stale)
     return [*nearby, *found, *connection_problems(hosts.survey)]
 
 
 def fenced_by_unknown_recovery(hosts: Hosts) -> list[Problem]:
     """Refuse if a recovery has fenced members, and the cluster that it made may run on a host that was not read."""
-    return blockers.removed_elsewhere(hosts.inventory, hosts.survey, fenced_without_marker(hosts.current))
+    return blockers.removed_elsewhere(hosts.inventory, hosts.survey, hosts.kept, fenced_without_marker(hosts.current))
 
 
 def earlier_survivor_lost(hosts: Hosts) -> list[Problem]:
@@ -218,7 +219,8 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
     """Refuse if the operator expects the data on a host that is not in the running cluster."""
     inventory, running = quorum.hosts.inventory, Decisions(survivor=quorum.anchor.name)
     # A host that `--survivor` names has been compared with this cluster, which therefore continues its data.
-    continued = [f.name for f in quorum.hosts.reached if f.name == inventory.decisions.survivor and has_history(f)]
+    chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
+    continued = [facts.name for facts in quorum.hosts.kept if facts.name == chosen and has_history(facts)]
     if inventory.etcd.survivor in (None, "", *quorum.member_hosts, *continued):
         return []
     summary = f"{selection(inventory)}, but that host is not a member of the running cluster."
@@ -228,7 +230,7 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
 
 def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse if an unfinished recovery may have forced a host outside the running cluster."""
-    return blockers.other_recovery(quorum.hosts.inventory, quorum.hosts.survey, members=quorum.member_hosts)
+    return blockers.other_recovery(quorum.hosts.inventory, quorum.hosts.survey, quorum.hosts.kept, quorum.member_hosts)
 
 
 def data_left_behind(quorum: Quorum) -> list[Problem]:
@@ -242,7 +244,9 @@ def data_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse to replace an emptied member while a copy on its host has writes that the quorum lacks."""
     if quorum.has_marker:
         return []
-    return misplaced_data.find_data_ahead_of_quorum(quorum.hosts.reached, quorum.hosts.inventory, quorum.anchor)
+    hosts = quorum.hosts
+    without_member = [facts for facts in hosts.reached if facts.name in (*hosts.emptied, *hosts.discarded)]
+    return misplaced_data.find_data_ahead_of_quorum(without_member, hosts.inventory, quorum.anchor)
 
 
 def members_differ(quorum: Quorum) -> list[Problem]:
@@ -332,7 +336,7 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
 def quorum_at_other_url(hosts: Hosts) -> list[Problem]:
     """Return why members that are in a quorum do not serve their clients."""
     problems = []
-    for facts in filter(is_in_quorum, hosts.current):
+    for facts in filter(is_in_quorum, hosts.not_stale):
         problems += check_certificates(facts) or check_process(facts, may_restart=can_restart(facts, hosts))
     return problems
 
@@ -356,7 +360,7 @@ def database_still_written(hosts: Hosts) -> list[Problem]:
 
 def other_recovery_unfinished(hosts: Hosts) -> list[Problem]:
     """Refuse if an unfinished recovery may have forced a host whose data is not known."""
-    return blockers.other_recovery(hosts.inventory, hosts.survey)
+    return blockers.other_recovery(hosts.inventory, hosts.survey, hosts.kept)
 
 
 def member_list_unknown(hosts: Hosts) -> list[Problem]:
@@ -378,7 +382,7 @@ def corrupt_alarm_on_disk(hosts: Hosts) -> list[Problem]:
     """Refuse to continue with data that has the CORRUPT alarm, unless the operator has named it."""
     newest = [candidate.name for candidate in hosts.candidates if not candidate.refusal][:1]
     reporting = [facts.name for facts in hosts.current if facts.name in newest and has_alarm(facts, CORRUPT)]
-    return [] if hosts.inventory.etcd.survivor else _corrupt_alarm(hosts, reporting)
+    return [] if hosts.inventory.consent.allows(LossKind.CORRUPT_ALARM) else _corrupt_alarm(hosts, reporting)
 
 
 def dropped_voter_may_be_running(hosts: Hosts) -> list[Problem]:
@@ -386,7 +390,7 @@ def dropped_voter_may_be_running(hosts: Hosts) -> list[Problem]:
     if hosts.join_rollback is None:
         return []
     dropped = hosts.join_rollback.dropped
-    host = host_of(dropped, hosts.inventory, hosts.survey)
+    host = hosts.host_of(dropped)
     if not shows_signs_of_life(host, dropped, hosts.survey):
         return []
     return [unreachable_member_problem(dropped, host, hosts.survey)]
@@ -399,7 +403,8 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     if any(one.name not in damaged for one in hosts.candidates) or hosts.join_rollback is not None:
         return []
     why = {facts.name: as_sentence(describe_unusable_data(facts)) for facts in current}
-    alike = dict.fromkeys(f"{names_of(f for f in current if why[f.name] == text)}: {text}" for text in why.values())
+    why |= {name: hosts.assessments[name].reason for name in hosts.discarded}
+    alike = dict.fromkeys(f"{', '.join(name for name in why if why[name] == text)}: {text}" for text in why.values())
     summary = lines("No reached host has readable member data.", *alike)
     remedy = lines(
         "Bring up a host that has data, or restore the cluster from a snapshot with `--restore SNAPSHOT`.",
@@ -409,7 +414,7 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
         remedy = lines(remedy, "If this cluster is new and never had any data, start etcd on its hosts by hand.")
     evidence = Evidence.DAMAGED_DATA if damaged else Evidence.MISSING_DATA
     return [
-        *misplaced_data.find_misplaced_data(current, hosts.inventory, hosts.survey),
+        *_find_misplaced_data(hosts, hosts.not_stale),
         Problem("no-usable-data", "", summary, evidence=evidence).offering(REBUILD, remedy),
         *connection_problems(hosts.survey),
     ]
@@ -420,13 +425,14 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
 
 def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
     """Ask that voters without data be kept stopped. This accompanies other refusals, and never refuses by itself."""
-    return emptied_voter_problems(outage.emptied)
+    discarded = outage.hosts.discarded
+    return emptied_voter_problems(f for f in outage.emptied if f.name in discarded or lacks_usable_data(f))
 
 
 def damaged_data(outage: Outage) -> list[Problem]:
     """Refuse while data is unreadable, unless the other members are known to have its writes."""
     in_doubt = [facts for facts in outage.hosts.current if facts.name not in outage.hosts.replaced]
-    return [_damaged_data_problem(facts) for facts in in_doubt if has_damaged_data(facts, outage.hosts.inventory)]
+    return [_damaged_data_problem(facts) for facts in in_doubt if outage.hosts.has_damaged_data(facts)]
 
 
 def data_in_wrong_place(outage: Outage) -> list[Problem]:
@@ -434,12 +440,7 @@ def data_in_wrong_place(outage: Outage) -> list[Problem]:
     ranked, voter_hosts = outage.hosts.candidates, {voter.host for voter in outage.voters}
     # A host without a listed voter may have had a member that joined after the newest WAL ends.
     others = [facts for facts in reached_hosts(outage.survey) if facts.name not in voter_hosts]
-    return misplaced_data.find_misplaced_data(
-        [*outage.emptied, *others],
-        outage.hosts.inventory,
-        outage.survey,
-        max(c.revision for c in ranked),
-    )
+    return _find_misplaced_data(outage.hosts, [*outage.emptied, *others], max(c.revision for c in ranked))
 
 
 def voter_may_be_running(outage: Outage) -> list[Problem]:
@@ -471,18 +472,17 @@ def uncommitted_voter_may_be_running(outage: Outage) -> list[Problem]:
     The commit index reaches the disk later than the entry. With that voter, other members may have formed a quorum and
     accepted more writes.
     """
-    inventory, survey = outage.hosts.inventory, outage.survey
     hostless = {member.id for member in outage.hostless}
     added = [member for member in _uncommitted_voters(outage).values() if member.id not in hostless]
-    return [unreachable_member_problem(member, host_of(member, inventory, survey), survey) for member in added]
+    return [unreachable_member_problem(member, outage.hosts.host_of(member), outage.survey) for member in added]
 
 
 def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     """Refuse if a voter could have started after the last entry that was read, until the operator accepts that risk."""
-    if is_loss_accepted(outage.hosts.inventory):
+    if outage.hosts.inventory.consent.allows(LossKind.UNVERIFIED_VOTER):
         return []
     best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
-    accepted = Decisions(survivor=outage.hosts.inventory.etcd.survivor or best.name, accept_loss=True)
+    accepted = flags_for(LossKind.UNVERIFIED_VOTER, outage.hosts.inventory.etcd.survivor or best.name)
     return [
         Problem(
             "unstarted-member-unverified",
@@ -500,13 +500,19 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     ]
 
 
+def _find_misplaced_data(hosts: Hosts, among: Sequence[HostFacts], revision: int = 0) -> list[Problem]:
+    emptied = [facts for facts in among if facts.name in hosts.emptied]
+    return misplaced_data.find_misplaced_data(emptied, hosts.inventory, hosts.kept, revision)
+
+
 def _count_awaited_voters(quorum: Quorum) -> int:
     """Count the running voters that stay, and respond only once their certificates are replaced or a copy is fenced.
 
     The run verifies them with the members that it starts, which is before the removals but after the fence. So they do
     not count if a member that is fenced may be voting in their place.
     """
-    if any(one.facts and not one.member.is_learner and _may_be_voting(one.facts) for one in quorum.to_remove):
+    removed = [voter.facts for voter in quorum.to_remove if voter.facts and not voter.member.is_learner]
+    if any(facts in quorum.hosts.kept and _may_be_voting(facts) for facts in removed):
         return 0
     kept = [one.facts for one in quorum.having(MemberState.INTACT) if one.facts]
     return sum(is_to_start(facts) and not is_stopped(facts) for facts in kept)
@@ -529,7 +535,7 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
         return {}
     listed = {voter.member.id for voter in outage.voters}
     added = [member for member in voters_of(facts.data.eventual_members) if member.id not in listed]
-    located = [(member, host_of(member, inventory, survey)) for member in added]
+    located = [(member, outage.hosts.host_of(member)) for member in added]
     return {
         host or f"{member.id:x}": member
         for member, host in located
@@ -540,7 +546,7 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
 def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     if not reporting:
         return []
-    keep = Decisions(survivor=hosts.inventory.etcd.survivor or reporting[0])
+    keep = flags_for(LossKind.CORRUPT_ALARM, hosts.inventory.etcd.survivor or reporting[0])
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
     if REPLACE not in hosts.means.repairs:
@@ -581,7 +587,7 @@ def _damaged_data_problem(facts: HostFacts) -> Problem:
     )
 
 
-BEFORE_ASSESSMENT: Sequence[Rule[Hosts]] = (
+BEFORE_ASSESSMENT: Sequence[Rule[Surveyed]] = (
     no_host_reached,
     runtime_conflict,
     unsupported_host,

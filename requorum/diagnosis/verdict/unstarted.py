@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from requorum.diagnosis.verdict.unreachable import Survey, known_members, reached_hosts
+from requorum.diagnosis.unreachable import Survey, known_members, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import has_quorum_without, voter_ids_of

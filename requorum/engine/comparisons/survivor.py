@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar
 
 from requorum import invocation
-from requorum.decisions import Decisions
+from requorum.consent import LossKind, flags_for
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import command as command_line
 from requorum.engine.comparisons.hashes import (
@@ -33,7 +33,7 @@ Result = TypeVar("Result")
 
 def accept_advice(kind: str) -> str:
     """Return the command that continues although a comparison has failed, as a line of its own."""
-    return command_line(invocation.command("recovery", adding=Decisions(differences=(kind,))))
+    return command_line(invocation.command("recovery", adding=flags_for(LossKind.DIFFERENCE, kind)))
 
 
 def inspect_copy_advice(kind: str = "v3") -> str:
@@ -94,7 +94,7 @@ def compare_with_database(
     try:
         differing, skipped = _compare(cluster, database, at, copy)
     except (DataError, OSError) as error:
-        if kind in cluster.run.inventory.decisions.differences:
+        if cluster.run.inventory.consent.allows(LossKind.DIFFERENCE, naming=[kind]):
             return [], f"{database} cannot be read, which `--accept-difference {kind}` accepts: {error}"
         raise UnexpectedOutputError(
             cluster.survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice(kind)
@@ -107,8 +107,8 @@ def judge_differences(cluster: Cluster, kind: str, copy: str, differences: Seque
     """Return the differences between the survivor and a backup as a problem or, if they are accepted, as a note."""
     if not differences:
         return [], ""
-    accept = Decisions(differences=(kind,))
-    if kind in cluster.run.inventory.decisions.differences:
+    accept = flags_for(LossKind.DIFFERENCE, kind)
+    if cluster.run.inventory.consent.allows(LossKind.DIFFERENCE, naming=[kind]):
         return [], f"`{accept}` accepts these differences from {copy}: {'; '.join(differences)}."
     summary = "\n".join([f"The survivor's keys differ from the backup {copy}:", *differences])
     return [

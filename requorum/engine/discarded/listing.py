@@ -18,6 +18,7 @@ from requorum.audit.journal.records import DISCARDED, KeysDiscarded, Noted, Note
 from requorum.audit.report.discarded import merge_alike
 from requorum.audit.text import plural, size
 from requorum.backups.format import SavedFile
+from requorum.consent import LossKind
 from requorum.diagnosis.wording import command, lines
 from requorum.engine.base_run import BaseRun
 from requorum.engine.local_disk import measure_locally
@@ -55,8 +56,8 @@ def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData) ->
                     records.append(_write_list(run, member, copy, open_kept()))
             except Exception as error:  # noqa: BLE001 (not even a bug in a reader may fail the recovery)
                 records.append(KeysDiscarded((member,), doubt=explain_failure(error)))
-    decisions = run.inventory.decisions
-    is_chosen = decisions.survivor or decisions.accept_loss or run.inventory.flag_or_key_accepts_loss
+    consent = run.inventory.consent
+    is_chosen = consent.allows(LossKind.ORIGINAL_DATA) or consent.accepts_some_loss
     for record in records:
         run.journal.add(record)
     for record in merge_alike(records):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from requorum.consent import LossKind
 from requorum.diagnosis.assessment.hosts import CRASHES, UNREADABLE, Standing
 from requorum.diagnosis.assessment.means import HISTORIES, REPLACE
 from requorum.diagnosis.verdict.diagnose import Diagnosis
@@ -13,14 +14,14 @@ def find_discarding_hosts(diagnosis: Diagnosis, inventory: Inventory) -> set[str
     if restore := diagnosis.restore:
         is_salvage = restore.replayed is not None and restore.replayed.target is None
         # A salvage keeps all that is readable, unless the operator has chosen between members.
-        has_loss = bool(inventory.decisions.survivor) if is_salvage else inventory.flag_or_key_accepts_loss
+        has_loss = inventory.consent.allows(LossKind.ORIGINAL_DATA if is_salvage else LossKind.REBUILD)
         return set(diagnosis.members) if has_loss else set()
 
     hosts: set[str] = set()
     for repair in diagnosis.repairs:
         if repair.name in (HISTORIES, REPLACE) and repair.details:
             hosts.update(repair.hosts)
-    if inventory.flag_or_key_accepts_loss:
+    if inventory.consent.accepts_some_loss:
         emptied = {member.host for member in diagnosis.having(Standing.EMPTY)}
         hosts.update(set(diagnosis.others) - emptied - set(diagnosis.to_start))
     only_damaged = {member.host for member in diagnosis.replaced if member.reason in (CRASHES, UNREADABLE)}

@@ -13,10 +13,10 @@ from contextlib import contextmanager, suppress
 
 from requorum import progress
 from requorum.audit.journal.file import JournalError
+from requorum.diagnosis.lineage import host_of
 from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
 from requorum.diagnosis.preflight.hosts import LEAVE_OUT
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.verdict.lineage import host_of
 from requorum.diagnosis.wording import restore_command
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role

@@ -18,9 +18,9 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from requorum import invocation
+from requorum.diagnosis.lineage import is_freshly_bootstrapped
+from requorum.diagnosis.unreachable import Survey, likely_urls
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
-from requorum.diagnosis.verdict.unreachable import Survey, likely_urls
 from requorum.engine import locks, waits
 from requorum.engine.comparisons.hashes import COMPACTED, DatabaseFile, has_same_hash, page_bounds, require_revision
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys

@@ -7,9 +7,9 @@ from datetime import datetime, timezone
 
 from requorum.audit.journal.records import MemberState
 from requorum.audit.times import journal_time
+from requorum.diagnosis.lineage import removals
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.restores import find_restored_cluster
-from requorum.diagnosis.verdict.lineage import removals
 from requorum.etcd.config.observed import ObservedSource, launcher_of
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost

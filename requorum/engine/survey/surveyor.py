@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.diagnosis.preflight.running import is_in_quorum
-from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
 from requorum.engine.survey.discovery import Hints, discover

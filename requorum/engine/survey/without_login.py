@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from requorum.changes.service import api_from_data
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.facts.host import HostFacts
 from requorum.facts.state import api, login
 from requorum.remote import Remote, RemoteError, harmless

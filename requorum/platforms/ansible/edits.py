@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
+from requorum.diagnosis.lineage import host_of
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import host_of
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.etcd.storage.membership import voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member

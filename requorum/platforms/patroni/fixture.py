@@ -10,10 +10,11 @@ from requorum import bundle
 from requorum.backups.snapshot_file import read_local
 from requorum.changes import Change
 from requorum.changes.wal import Append, VerifyOnCopy
+from requorum.consent import LossKind
+from requorum.diagnosis.lineage import unfinished_join_rollback
 from requorum.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.run import Run
 from requorum.engine.survey import wal_cache
@@ -53,7 +54,8 @@ def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]
     found = run.current_diagnosis
     if not _may_serve_old_keys(run):
         return (), []
-    facts, is_accepted = run.reached[found.survivor], run.inventory.decisions.accept_failover
+    facts = run.reached[found.survivor]
+    is_accepted = run.inventory.consent.allows(LossKind.FAILOVER)
     if is_accepted and found.verdict is Verdict.LOST and not run.inventory.etcd.keep_tail:
         return (), []  # the last resort if no sandbox works on this data
     try:
@@ -118,7 +120,7 @@ def _elections(run: Run) -> Elections:
         answers = run.remotes[survivor].run(states_command(urls), seconds=60, clients_data=True)
         return parse_states(answers.stdout, urls)
 
-    return Elections(survivor, read_states, run.inventory.decisions.accept_failover)
+    return Elections(survivor, read_states, run.inventory.consent.allows(LossKind.FAILOVER))
 
 
 class PatroniKeys:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from requorum.consent import Consent, LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.wording import command, lines, rerun_with
@@ -20,7 +21,7 @@ from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
 from requorum.platforms.patroni.facts import NodeState
 from requorum.problems import Problem
 
-_ACCEPT = Decisions(accept_failover=True)
+_ACCEPT = flags_for(LossKind.FAILOVER)
 _BY_HAND = (
     "Stop Patroni on every node except the one that was the primary last, or the best that is left. "
     f"Then {rerun_with(_ACCEPT)}."
@@ -33,7 +34,7 @@ _RESTORE_CONFIG = lines(
 
 def make_plan(clusters: tuple[PatroniCluster, ...], decisions: Decisions) -> PatroniPlan:
     notices = [("Patroni", describe_removal(clusters))] if clusters else []
-    if decisions.accept_failover:
+    if Consent(decisions).allows(LossKind.FAILOVER):
         kept = "" if clusters else " Its keys are not removed, and may name a former primary as the leader."
         warning = f"Patroni may promote a node that lacks transactions, as `--accept-failover` allows.{kept}"
         notices.append(("Warning", warning))
@@ -67,7 +68,7 @@ def list_tasks(clusters: Sequence[PatroniCluster], decisions: Decisions) -> list
         "`patronictl failover --candidate NODE`. Then start Patroni where you have stopped it.",
         _RESTORE_CONFIG,
     )
-    return [*tasks, check] if decisions.accept_failover else tasks
+    return [*tasks, check] if Consent(decisions).allows(LossKind.FAILOVER) else tasks
 
 
 def choose_kept_keys(cluster: PatroniCluster, states: Mapping[str, NodeState]) -> PatroniCluster:

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.decisions import Decisions
+from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.verdict.loss import JOIN_ROLLBACK_LOSS
 from requorum.engine.roles import Role
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.plans.basis import FENCED, REJOINS, STALE

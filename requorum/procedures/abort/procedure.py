@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from requorum.audit.report.terms import Terms
-from requorum.diagnosis.assessment.hosts import without_bootstrapped
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
@@ -24,8 +23,7 @@ class AbortProcedure(Procedure):
         if not self.applies():
             return found
         run = self.run
-        survey = without_bootstrapped(run.inventory, run.survey)
-        return found.with_plan(plan_rollback(run.inventory, survey, run.client_hosts))
+        return found.with_plan(plan_rollback(run.inventory, run.survey, run.client_hosts))
 
     def applies(self) -> bool:
         return self.run.mode == "abort"

@@ -12,10 +12,12 @@ from dataclasses import replace
 
 from requorum import invocation
 from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.hosts import find_discarded_before_abort
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.keep_stopped import fence_advice, stays_stopped
+from requorum.diagnosis.lineage import own_id, removed_by
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.diagnosis.rollback import (
@@ -26,8 +28,7 @@ from requorum.diagnosis.rollback import (
     left_to_undo,
     restoring_actions,
 )
-from requorum.diagnosis.verdict.lineage import own_id, removed_by
-from requorum.diagnosis.verdict.unreachable import (
+from requorum.diagnosis.unreachable import (
     Survey,
     is_declared_lost,
     known_members,
@@ -66,19 +67,21 @@ def plan_rollback(
     clients = [facts for facts in client_hosts.values() if isinstance(facts, ClientHostFacts)]
     # A recovery that forces a new cluster restarts no client before that. And without quorum, a client may not start again.
     is_down = any(marker.forces or marker.restore for marker in markers.values())
-    restarts = not is_down and any(facts.api.is_healthy for facts in reached)
+    discarded = find_discarded_before_abort(inventory, survey)
+    kept = [facts for facts in reached if facts.name not in discarded]
+    restarts = not is_down and any(facts.api.is_healthy for facts in kept)
     left += [] if restarts else _describe_skipped_restarts([*marked, *clients])
 
     problems = [
         *find_blockers(reached, inventory),
         *duplicate_manifests(reached),
-        *_check_empty_hosts_stopped(reached),
+        *_check_empty_hosts_stopped(reached, kept),
         *duplicate_machines(clients, reached, inventory.all_names),
     ]
     for marker in sorted({replace(one, found=None) for one in markers.values()}, key=lambda one: one.recovery):
-        problems += _check_before_point_of_no_return(marker, survey)
+        problems += _check_before_point_of_no_return(marker, survey, kept)
         problems += _check_survivor_marked(marker, survey)
-        problems += _check_members_in_inventory(marker, inventory, survey)
+        problems += _check_members_in_inventory(marker, inventory, survey, kept)
     problems += uninspected
     problems += [_unreachable_client(host) for host in client_hosts.values() if isinstance(host, UnreachableHost)]
     problems += [problem for facts in reached for problem in _check_restorable(facts)]
@@ -159,10 +162,12 @@ def _describe_earlier_force(facts: HostFacts) -> list[str]:
 # What prevents the rollback
 
 
-def _check_empty_hosts_stopped(reached: Sequence[HostFacts]) -> list[Problem]:
+def _check_empty_hosts_stopped(reached: Sequence[HostFacts], kept: Sequence[HostFacts]) -> list[Problem]:
     """Return the hosts without data that could bootstrap a cluster while the survivor's pod restarts."""
     survivors = [facts.name for facts in reached if needs_restart_on_abort(facts)]
-    empty = [f for f in reached if is_empty_host(f) or (f.machine.data_hidden and not f.api.is_healthy)]
+    empty = [
+        f for f in reached if f not in kept or is_empty_host(f) or (f.machine.data_hidden and not f.api.is_healthy)
+    ]
     return [
         Problem(
             "abort-empty-host-can-start",
@@ -178,7 +183,9 @@ def _check_empty_hosts_stopped(reached: Sequence[HostFacts]) -> list[Problem]:
 
 def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inventory) -> list[Problem]:
     """Return the unreachable hosts that do not count as lost. They matter even if no other host has a marker."""
-    return [_uninspected_problem(host) for host in unreachable if host.alive or not inventory.host(host.name).lost]
+    return [
+        _uninspected_problem(host) for host in unreachable if host.alive or not inventory.consent.is_lost(host.name)
+    ]
 
 
 def _describe_uninspected(host: UnreachableHost) -> str:
@@ -228,7 +235,8 @@ def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
     ]
 
 
-def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:
+def _check_before_point_of_no_return(marker: Marker, survey: Survey, kept: Sequence[HostFacts]) -> list[Problem]:
+    """Check that the member list is unchanged. Only the hosts in `kept` show that: the others have another history."""
     if marker.restore:
         return _check_restore_not_started(marker, marker.restore, survey)
     survivor = survey.get(marker.survivor)
@@ -243,17 +251,17 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         return [
             Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", finish_advice())
         ]
-    if is_swapping(survivor):
+    if is_swapping(survivor, is_discarded=survivor not in kept):
         return _too_late(marker.survivor, "The data is being replaced with a forced copy.")
     if survivor.forced_by_marker and len(marker.members) == 1:  # A forced start does not change such a member list.
         return _too_late(marker.survivor, "The forced start has begun, and etcd may have new writes.")
-    reached = reached_hosts(survey)
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.
-    if removers := ", ".join(removed_by(survivor, reached)):
+    if survivor in kept and (removers := ", ".join(removed_by(survivor, kept))):
         removal = f"{removers} has permanently removed the member on {marker.survivor}"
         return _too_late("", f"{removal}, as a manual forced start does, and may have accepted writes since.")
-    healthy = [facts for facts in reached if facts.api.is_healthy]
-    return _check_member_list_unchanged(marker, survivor if survivor.api.is_healthy or not healthy else healthy[0])
+    healthy = [facts for facts in kept if facts.api.is_healthy]
+    witness = survivor if survivor in healthy or not healthy else healthy[0]
+    return _check_member_list_unchanged(marker, witness, member_lines(witness) if witness in kept else ())
 
 
 def _check_restore_not_started(marker: Marker, restore: Restore, survey: Survey) -> list[Problem]:
@@ -265,8 +273,7 @@ def _check_restore_not_started(marker: Marker, restore: Restore, survey: Survey)
     return _too_late("", reason, f"Finish the restore:\n{resume_command(restore)}") if hosts else []
 
 
-def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Problem]:
-    now = member_lines(facts)
+def _check_member_list_unchanged(marker: Marker, facts: HostFacts, now: Sequence[str]) -> list[Problem]:
     if not now or not marker.members:
         reason = facts.data.error.rstrip(".") if facts.data and facts.data.error else "the host reports none"
         unknown = (
@@ -303,16 +310,18 @@ def _too_late(host: str, reason: str, remedy: str = "") -> list[Problem]:
     return [Problem("abort-too-late", host, f"The point of no return has passed. {reason}", remedy or finish_advice())]
 
 
-def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Survey) -> list[Problem]:
+def _check_members_in_inventory(
+    marker: Marker, inventory: Inventory, survey: Survey, kept: Sequence[HostFacts]
+) -> list[Problem]:
     """Return the original members whose hosts are missing from the inventory.
 
     A marker does not record which hosts were fenced. A host that was never in the inventory cannot have been, but that is
     indistinguishable here, so it is reported too. Declaring it lost lets the abort proceed.
     """
     known = host_addresses(inventory, survey)
-    reached_ids = {own_id(facts) for facts in reached_hosts(survey)}
+    reached_ids = set(map(own_id, kept))
     unstarted = {member.id for member in unstarted_members(survey, marker.survivor)}  # These never had a host.
-    lost = {m.id for m in known_members(reached_hosts(survey)) if is_declared_lost("", inventory, survey, m)}
+    lost = {m.id for m in known_members(kept) if is_declared_lost("", inventory, survey, m)}
     problems = []
     for line in marker.members:
         member_id, urls = id_of(line), urls_of(line)

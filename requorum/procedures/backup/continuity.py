@@ -83,7 +83,7 @@ class Continuity:
         """The backups that the next comparison has to try again."""
         return tuple(name for name, comparison in self.unknown.items() if comparison.result is Result.NOT_ASKED)
 
-    def accept_loss(self) -> None:
+    def give_up_lacking(self) -> None:
         self.given_up.update(self.lacks)
         self.lacks.clear()
 

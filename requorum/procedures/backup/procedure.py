@@ -110,7 +110,7 @@ def take_backup(
             manifest = job.run(new.taken_at, earlier)
             continuity = find_continuity(earlier, job.cluster)
             if accepted in continuity.lacks:
-                continuity.accept_loss()
+                continuity.give_up_lacking()
             elif accepted:
                 job.warnings.append(f"--accept-loss-of has no effect, because no loss of {accepted} is reported.")
             manifest = _with_continuity(manifest, continuity, earlier, unread)

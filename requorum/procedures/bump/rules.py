@@ -8,12 +8,12 @@ from functools import partial
 
 from requorum.diagnosis.bump import BumpPlan, can_bump_in_database, find_absent_quorum
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.diagnosis.lineage import unfinished_join_rollback
 from requorum.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.diagnosis.verdict.members import classify, classify_outage
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.run import Run
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
 from requorum.facts.bump import (
@@ -135,7 +135,7 @@ def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool
     if chosen is None or chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
         return True
     keeps_all = chosen.last_kept == chosen.last[1] and all(other.last <= chosen.last for other in hosts.candidates)
-    has_unread_data = bool(describe_uninspected(hosts.reached, inventory, chosen.revision))
+    has_unread_data = bool(describe_uninspected(hosts.reached, hosts.emptied, inventory, chosen.revision))
     return has_unread_data or not keeps_all or not classify_outage(hosts).has_every_commit
 
 

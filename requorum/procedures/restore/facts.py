@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cache
 
 from requorum.backups.snapshot_file import read_local
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Value, read_db, read_record, read_records

@@ -13,11 +13,11 @@ from requorum.audit.report.terms import RECOVERY, RESTORE
 from requorum.audit.text import plural, size
 from requorum.audit.times import age, date_and_clock, journal_time
 from requorum.diagnosis.bump import BumpPlan
+from requorum.diagnosis.lineage import own_id
 from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.restores import RestorePlan, without_markers
+from requorum.diagnosis.unreachable import reached_hosts
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.lineage import own_id
-from requorum.diagnosis.verdict.unreachable import reached_hosts
 from requorum.diagnosis.wording import lines
 from requorum.engine.roles import Role
 from requorum.engine.run import Run

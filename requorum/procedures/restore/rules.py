@@ -14,9 +14,12 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from requorum import invocation
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.hazards.misplaced_data import undecided_hosts
+from requorum.diagnosis.lineage import host_of
+from requorum.diagnosis.loss import Loss
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.restores import (
     RestoredCluster,
@@ -24,12 +27,10 @@ from requorum.diagnosis.restores import (
     find_restored_cluster,
     find_resumable,
 )
+from requorum.diagnosis.unreachable import Survey, is_declared_lost, unreachable_member_problem
 from requorum.diagnosis.verdict import rules
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import host_of
-from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.verdict.members import Hosts, classify, may_join
-from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, unreachable_member_problem
 from requorum.diagnosis.wording import (
     RERUN,
     acceptance,
@@ -94,8 +95,7 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> Diagnosis:
     )
     found = _weigh_losses(_roles(hosts, restore, names, coordinator, proof), hosts, hosts.reached, snapshot)
     rescued = snapshot.replayed.rescued if snapshot.replayed else None
-    if rescued and rescued.auth == "unknown" and not inventory.decisions.accept_no_auth:
-        accept = Decisions(accept_no_auth=True)
+    if rescued and rescued.auth == "unknown" and (accept := inventory.consent.ask_for([LossKind.AUTHENTICATION])):
         remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
         return refusal(*found.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept), proof=proof)
     return found
@@ -164,12 +164,13 @@ def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
 def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Diagnosis:
     """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
     inventory = hosts.inventory
-    found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.host(f.name).lost) for f in holders}
+    found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.consent.is_lost(f.name)) for f in holders}
     losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
-    if not losses and (not in_replay or inventory.flag_or_key_accepts_loss):
+    is_accepted = inventory.consent.allows(LossKind.REBUILD)
+    if not losses and (not in_replay or is_accepted):
         return replace(roles, possible_loss=_usual_loss(snapshot))
-    if inventory.flag_or_key_accepts_loss:
+    if is_accepted:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in found.items() if texts)
         accepted = (
@@ -184,7 +185,7 @@ def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], 
     is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
     headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
     summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
-    accept = Decisions(accept_loss=True)
+    accept = flags_for(LossKind.REBUILD)
     is_begun = roles.restore is not None and bool(roles.restore.token)
     remedy = lines(
         "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
@@ -207,7 +208,7 @@ def _usual_loss(snapshot: Snapshot) -> Loss:
 
 
 def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:
-    accept = Decisions(accept_loss=True)
+    accept = flags_for(LossKind.REBUILD)
     headline = (
         f"The cluster can be rebuilt at revision {snapshot.revision} from {snapshot.label}, but that may lose data."
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from requorum.consent import LossKind
 from requorum.diagnosis.preflight.requirements import check_user_access
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.diagnosis.preflight.stopped import (
@@ -57,7 +58,8 @@ class StartRepair(Repair):
         if self.may_begin:
             stopped = (name for name in found.to_start if is_stopped(self.run.reached[name]))
             hosts = {*hosts, *stopped, *with_wrong_owner(found, self.run.reached)} - set(found.others)
-            skips_start = self.run.inventory.decisions.survivor or any(one.code == EXITS for one in found.problems)
+            may_force = self.run.inventory.consent.allows(LossKind.INTACT_MAJORITY)
+            skips_start = may_force or any(problem.code == EXITS for problem in found.problems)
             if skips_start and any(map(is_failing_now, self.run.reached.values())):
                 found = replace(found, settling=True)  # The cause may have gone a moment ago.
         work = replace(work, hosts=tuple(name for name in self.run.inventory.host_names if name in hosts))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from requorum import bundle
 from requorum.backups.snapshot_file import open_store
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
@@ -32,12 +33,12 @@ def ask_from(shell: PodShell, decisions: Decisions) -> Elections:
         answers = shell.run("patroni.sh", stdin=f"{nodes}\n{for_bash}\n".encode())
         return parse_states("\n".join(answers), urls)
 
-    return Elections(f"Requorum's pod for {shell.member}", read_states, decisions.accept_failover)
+    return Elections(f"Requorum's pod for {shell.member}", read_states, Consent(decisions).allows(LossKind.FAILOVER))
 
 
 def check_runbook(decisions: Decisions) -> list[Problem]:
     """Return a problem if an earlier release's runbook would start etcd without waiting for Patroni."""
-    if decisions.accept_failover or (bundle.ROOT / "runbook" / STEPS_FILE).is_file():
+    if Consent(decisions).allows(LossKind.FAILOVER) or (bundle.ROOT / "runbook" / STEPS_FILE).is_file():
         return []
     return [cannot_remove("", f"This runbook lacks the steps in {STEPS_FILE}.")]
 

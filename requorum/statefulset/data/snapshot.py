@@ -11,7 +11,8 @@ from pathlib import Path
 
 from requorum.backups.key_store import with_bump_record
 from requorum.backups.snapshot_file import SnapshotError, open_store, read_file, read_local, read_users
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.consent import LossKind
+from requorum.decisions import Decisions
 from requorum.etcd.bump import Bump, decide_bump
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
@@ -24,7 +25,7 @@ from requorum.salvage.last_resort import list_uncertain, summarize
 from requorum.salvage.local_etcd import LocalSandbox
 from requorum.salvage.output import listing_beside, write_output
 from requorum.salvage.paths import PathProvider
-from requorum.salvage.rebuild import clear_alarms, decisions_for, rebuild
+from requorum.salvage.rebuild import clear_alarms, list_losses, rebuild
 from requorum.salvage.sources import Replay, Sources, find_writer
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.login import predict_users
@@ -66,10 +67,9 @@ class Ingredients:
         forecast = self._forecast_restore(self._as_it_is) if self._as_it_is else self._forecast_salvage()
         if names := self.copies.list_with_v2_data():
             loss = f"Any v2 keys and users of {', '.join(names)} are lost, because a rebuild restores only v3 data."
-            needs = forecast.needs | Decisions(accept_loss=True)
-            forecast = replace(forecast, losses=(*forecast.losses, loss), needs=needs)
+            forecast = forecast.with_loss(loss)
         if is_serving and (self.given or self._target) and self.volumes:
-            return replace(forecast, losses=(*forecast.losses, _STILL_SERVING), needs=forecast.needs | REBUILD)
+            return forecast.with_loss(_STILL_SERVING)
         return forecast
 
     def write(
@@ -151,7 +151,7 @@ class Ingredients:
             size=given.size,
             losses=tuple(losses),
             notes=given.notes,
-            needs=Decisions(accept_loss=bool(ahead)),
+            needs=frozenset([LossKind.REBUILD] if ahead else []),
             highest_revision=max([given.revision, *(volume.highest_revision for volume in self.volumes.values())]),
             is_kubernetes=given.is_kubernetes,
             sha256=given.sha256,
@@ -181,7 +181,7 @@ class Ingredients:
             size=max([self.given.size if self.given else 0, *sizes]),
             losses=chosen.losses,
             notes=tuple(filter(None, (*figures, *chosen.notes, chosen.alternative))),
-            needs=decisions_for(chosen) if needs_flags else UNDECIDED,
+            needs=list_losses(chosen) if needs_flags else frozenset(),
             highest_revision=max(chosen.revision, sources.highest_revision),
             is_kubernetes=bool(chosen.base and chosen.base.is_kubernetes),
             patroni=patroni,

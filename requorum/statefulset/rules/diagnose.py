@@ -6,10 +6,11 @@ from dataclasses import replace
 
 from requorum import invocation
 from requorum.audit.journal.records import Mode
+from requorum.consent import Consent
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.loss import Loss
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.wording import Routine, command, lines, rerun_with
 from requorum.etcd.storage.membership import quorum_of
 from requorum.problems import Evidence, Problem
@@ -102,7 +103,7 @@ def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -
         examine_members(survey, rejecting, decisions, inspector)
     without_exec = names_of(replica for replica in survey.unasked if replica.obstacle is Obstacle.EXEC)
     lost: tuple[str, ...] = ()
-    if declared := [survey.replicas[name] for name in without_exec if name in decisions.lost]:
+    if declared := [survey.replicas[name] for name in without_exec if Consent(decisions).is_lost(name)]:
         lost = examine_members(survey, declared, decisions, inspector).lost
 
     problems = []
@@ -119,7 +120,7 @@ def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -
 
 def _advise_on_lost(replica: Replica, problem: Problem, decisions: Decisions, inspector: Inspector) -> Problem:
     """Offer `--lost` only for a member whose node has also failed to start a reader."""
-    if problem.host in decisions.lost:
+    if Consent(decisions).is_lost(problem.host):
         return replace(
             problem, summary=lines(problem.summary, "`--lost` does not apply, because its volume can be read.")
         )
@@ -146,7 +147,7 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions
         remedy = lines("Finish that one first:", command(invocation.command("recovery", restore="")))
         raise RefusalError([Problem("restore-other-snapshot", "", "A rebuild from other data is unfinished.", remedy)])
     refuse_if(check_start_without_quorum(survey))
-    restored = [name for name in rebuild.pods if name not in decisions.lost]
+    restored = [name for name in rebuild.pods if not Consent(decisions).is_lost(name)]
     if len(restored) < quorum_of(len(rebuild.pods)):
         summary = "Without the pods that are declared lost, the restored cluster has no quorum."
         raise RefusalError(

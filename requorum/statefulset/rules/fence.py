@@ -14,6 +14,7 @@ from dataclasses import replace
 from itertools import groupby
 
 from requorum import invocation
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.storage.membership import quorum_of
@@ -115,7 +116,7 @@ def is_given_up(survey: Survey, name: str, serving: Replica) -> bool:
 def find_given_up(survey: Survey, written: Mapping[str, Volume], decisions: Decisions) -> tuple[str, ...]:
     """Return the fenced pods, provided that some volume has the cluster that was chosen over them."""
     fence = survey.workload.fence
-    if fence is None or decisions.survivor in fence.pods:
+    if fence is None or Consent(decisions).allows(LossKind.ORIGINAL_DATA, naming=fence.pods):
         return ()
     chosen = [name for name, volume in written.items() if f"{volume.cluster_id:x}" == fence.cluster_id]
     if not chosen:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from itertools import combinations, permutations
 
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.etcd.storage.usage import Usage
@@ -41,9 +42,10 @@ def find_discarded(
     conflicts = _find_conflicts(survey, volumes, list(candidates), inspector)
 
     # The survivor's data is kept, and so is that of every pod that does not contradict it.
-    if decisions.survivor in candidates:
-        contradicting = [pod for pod in candidates if {decisions.survivor, pod} in conflicts]
-        survivor = survey.replicas[decisions.survivor]
+    chosen = Consent(decisions).survivor_for(LossKind.OTHER_HISTORY_IN_STATEFULSET)
+    if chosen in candidates:
+        contradicting = [pod for pod in candidates if {chosen, pod} in conflicts]
+        survivor = survey.replicas[chosen]
         for history in survey.histories if not survivor.is_serving else ():
             if has_other_writes(survivor.name, candidates[survivor.name], history[0], inspector):
                 contradicting += [replica.name for replica in history if replica.name in candidates]

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from requorum.consent import LossKind
 from requorum.diagnosis.assessment.choices import describe_choice
-from requorum.diagnosis.verdict.loss import Loss
+from requorum.diagnosis.loss import Loss
 from requorum.diagnosis.wording import lines
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Survey
@@ -57,7 +58,8 @@ def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[
         kept = work.newest_source
         if work.rebuild.request.startswith(PLAIN_RESTORE):
             kept = GIVEN_SNAPSHOT
-            others += [work.newest_source] if work.newest_source and work.forecast.needs.accept_loss else []
+            if work.newest_source and LossKind.REBUILD in work.forecast.needs:
+                others.append(work.newest_source)
     if not kept:
         return
 

@@ -8,6 +8,7 @@ from itertools import combinations
 
 from requorum import invocation
 from requorum.audit.text import plural
+from requorum.consent import Consent
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.choices import describe_choice
 from requorum.diagnosis.preflight.capacity import NOSPACE
@@ -137,7 +138,7 @@ def _require_no_causes(
     for cause in causes:
         if cause.code not in MOUNT_OBSTACLES:
             problems.append(cause)
-        elif cause.host in decisions.lost:
+        elif Consent(decisions).is_lost(cause.host):
             lost.append(cause.host)
         elif cause.host in readable:
             summary = lines(cause.summary, "Its volume can be read.")
@@ -169,7 +170,7 @@ def find_strangers(survey: Survey, members: Iterable[Member]) -> list[Member]:
 def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisions) -> Iterator[Problem]:
     """Yield the members without a pod that are not declared lost. They may be running elsewhere."""
     for member in find_strangers(survey, members):
-        if member.hex_id not in decisions.lost:
+        if not Consent(decisions).is_lost(member.hex_id):
             if survey.failed and find_unknown_settings(survey) & {"name", "initial-advertise-peer-urls"}:
                 yield from check_settings(survey)  # It may be the member of a failed pod.
                 return

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import lines
 from requorum.problems import Evidence, Problem
@@ -40,7 +41,8 @@ def find_misplaced_data(
 def check_misplaced_data(
     survey: Survey, misplaced: Sequence[tuple[str, NearbyData]], decisions: Decisions, inspector: Inspector
 ) -> Iterator[Problem]:
-    if decisions.accept_loss and (decisions.survivor or inspector.identify_request()):
+    # A restore gives up all data on the volumes, wherever it is.
+    if Consent(decisions).allows(LossKind.REBUILD if inspector.identify_request() else LossKind.MISPLACED_DATA):
         return
     for name, data in misplaced:
         summary = f"Its data directory has no writes, but there is etcd data in {data.describe()}."

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import timedelta
 
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.facts.pki.certificates import NOT_YET_VALID
 from requorum.problems import Evidence, Problem
@@ -41,7 +42,7 @@ def explain_deleted_database(member: str) -> Problem:
 
 def check_no_open_data(survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions) -> Iterator[Problem]:
     """Yield the members that still run on deleted files, and are ahead of every volume. A stop would lose that data."""
-    if decisions.accept_loss:
+    if Consent(decisions).allows(LossKind.OPEN_FILES):
         return
     newest = max([1, *(volume.highest_revision for volume in volumes.values())])
     for name, volume in volumes.items():

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.audit.text import plural
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.consent import Consent
+from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import NOSPACE
 from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
 from requorum.diagnosis.wording import lines, rerun_with
@@ -127,9 +128,7 @@ def _add_loss_since_fence(survey: Survey, sources: Mapping[str, Volume], forecas
     """Require `--accept-loss` if every source is fenced. Such volumes cannot show what the later cluster wrote."""
     fence = survey.workload.fence
     if fence and sources and set(sources) <= set(fence.pods):
-        later_writes = "This data is from before the fence. Every write since then is lost."
-        needs = forecast.needs | Decisions(accept_loss=True)
-        forecast = replace(forecast, losses=(*forecast.losses, later_writes), needs=needs)
+        return forecast.with_loss("This data is from before the fence. Every write since then is lost.")
     return forecast
 
 
@@ -208,15 +207,16 @@ def _continue_begun_rebuild(survey: Survey, rebuild: Rebuild) -> Rebuild:
 
 
 def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem]:
-    if decisions | forecast.needs == decisions | UNDECIDED:
+    needed = Consent(decisions).ask_for(forecast.needs)
+    if not needed:
         return
     headline = f"A cluster with {plural(forecast.key_count, 'key')} at revision {forecast.revision} can be restored."
     summary = lines(headline, *forecast.losses, *forecast.notes)
-    remedy = f"The old data is copied and moved aside first. To accept the loss, {rerun_with(forecast.needs)}."
+    remedy = f"The old data is copied and moved aside first. To accept the loss, {rerun_with(needed)}."
     if forecast.sha256:
-        yield Problem("restore-would-lose-data", "", summary, remedy, forecast.needs, Evidence.OPERATOR_REQUEST)
+        yield Problem("restore-would-lose-data", "", summary, remedy, needed, Evidence.OPERATOR_REQUEST)
     else:
-        yield Problem("replay-would-lose-data", "", summary, remedy, forecast.needs, Evidence.DAMAGED_DATA)
+        yield Problem("replay-would-lose-data", "", summary, remedy, needed, Evidence.DAMAGED_DATA)
 
 
 def _check_restorable(

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum.audit.text import size
+from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, suggest_quota
 from requorum.diagnosis.preflight.space import SEGMENT
@@ -101,10 +102,11 @@ def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) 
     """Return the serving members whose data is kept; none if the survivor is not among them."""
     if len(survey.histories) == 1:
         return survey.serving
-    if not decisions.survivor:
+    chosen = Consent(decisions).survivor_for(LossKind.OTHER_HISTORY_IN_STATEFULSET)
+    if not chosen:
         choices = compare_choices((history[0].name for history in survey.histories), inspector)
         raise RefusalError(check_served_data(survey, choices))
-    return next((history for history in survey.histories if decisions.survivor in names_of(history)), [])
+    return next((history for history in survey.histories if chosen in names_of(history)), [])
 
 
 def _replace_serving(survey: Survey, history: Sequence[Replica], decisions: Decisions) -> Iterator[Replacement]:
@@ -152,8 +154,12 @@ def _choose_remedies(
     """
     remedies = _Remedies()
     unexplained = []
-    survivor = examined.volumes.get(decisions.survivor)
-    if survivor and _is_chosen_over_cluster(survey, decisions.survivor, survivor, kept[0], inspector):
+    consent = Consent(decisions)
+    kind = LossKind.OTHER_HISTORY_IN_STATEFULSET
+    chosen = consent.survivor_for(kind)
+    if chosen in examined.volumes and _is_chosen_over_cluster(
+        survey, chosen, examined.volumes[chosen], kept[0], inspector
+    ):
         return None
     # If several volumes have other writes, the operator is asked about the newest.
     for name, volume in sorted(examined.volumes.items(), key=lambda item: -item[1].highest_revision):
@@ -166,8 +172,8 @@ def _choose_remedies(
             remedies.replacements += begun
         elif has_other_writes(name, volume, kept[0], inspector):
             # This may be the only copy of the real data, even if it is damaged. The operator has to choose.
-            if not is_given_up(survey, name, kept[0]):
-                _require_survivor(name, volume, kept, decisions, inspector)
+            if not consent.allows(kind, naming=names_of(kept), is_remembered=is_given_up(survey, name, kept[0])):
+                raise RefusalError([_ask_for_survivor(name, volume, kept[0], inspector)])
             if name in examined.lost:
                 remedies.abandoned.append(name)
             else:
@@ -216,18 +222,15 @@ def _can_start_help(survey: Survey, replica: Replica) -> bool:
     return needs_new_pod(survey, replica) or replica.log.is_out_of_space or is_waiting_needlessly(survey, replica)
 
 
-def _require_survivor(
-    name: str, volume: Volume, kept: Sequence[Replica], decisions: Decisions, inspector: Inspector
-) -> None:
-    if decisions.survivor not in names_of(kept):
-        served = inspector.served(kept[0])
-        finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
-        complete = ""
-        if inspector.is_ahead_of(name, kept[0].name):
-            finding = f"The volume of {name} has writes that the serving cluster lacks."
-            complete = name
-        volumes = {name: volume, kept[0].name: served}
-        raise RefusalError([ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)])
+def _ask_for_survivor(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> Problem:
+    served = inspector.served(serving)
+    finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
+    complete = ""
+    if inspector.is_ahead_of(name, serving.name):
+        finding = f"The volume of {name} has writes that the serving cluster lacks."
+        complete = name
+    volumes = {name: volume, serving.name: served}
+    return ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)
 
 
 def _has_alarm(replicas: Sequence[Replica], alarm: str) -> bool:

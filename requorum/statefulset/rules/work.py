@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.consent import LossKind
+from requorum.decisions import Decisions
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
@@ -34,8 +35,8 @@ class Forecast:
     size: int
     losses: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
-    needs: Decisions = UNDECIDED
-    """The flags without which it is refused."""
+    needs: frozenset[LossKind] = frozenset()
+    """The losses to which the operator has to consent."""
     highest_revision: int = 0
     """The highest revision that a client may have seen."""
     is_kubernetes: bool = False
@@ -44,6 +45,10 @@ class Forecast:
     patroni: tuple[PatroniCluster, ...] = ()
     users: AuthStore | None = None
     """Set if authentication is enabled."""
+
+    def with_loss(self, sentence: str) -> Forecast:
+        """Return the forecast with one more loss, to which the operator has to consent."""
+        return replace(self, losses=(*self.losses, sentence), needs=self.needs | {LossKind.REBUILD})
 
 
 @dataclass(frozen=True)

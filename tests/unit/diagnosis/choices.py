@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.means import Means
 from requorum.diagnosis.preflight.stopped import START
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import inventory, name, names

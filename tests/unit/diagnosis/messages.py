@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.facts.host import HostFacts
 
 

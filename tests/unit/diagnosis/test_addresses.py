@@ -18,11 +18,11 @@ from requorum.diagnosis.addresses import (
     without_foreign_response,
 )
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
+from requorum.diagnosis.loss import Unread
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.certificates import certificate_orders
+from requorum.diagnosis.unreachable import likely_urls
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.loss import Unread
-from requorum.diagnosis.verdict.unreachable import likely_urls
 from requorum.engine.survey.surveyor import foreign_urls
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.lineage import host_of
+from requorum.diagnosis.lineage import host_of
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import line_of
 from requorum.facts.state.api import Member

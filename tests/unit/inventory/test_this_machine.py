@@ -10,7 +10,7 @@ import pytest
 
 from requorum.cli import main
 from requorum.diagnosis.health import reachability
-from requorum.diagnosis.verdict.unreachable import unreachable_host_problem
+from requorum.diagnosis.unreachable import unreachable_host_problem
 from requorum.engine.backups.fetch import check_reports_location
 from requorum.facts.host import UnreachableHost
 from requorum.inventory import InventoryError, find_misplaced, load, this_machine

@@ -14,9 +14,9 @@ import pytest
 from requorum.changes import Change, ChangeFailedError
 from requorum.changes.backup import CopyTree
 from requorum.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
+from requorum.diagnosis.loss import Unread
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
-from requorum.diagnosis.verdict.loss import Unread
-from requorum.diagnosis.verdict.survivor import candidates, describe_uncommitted, loss_if_forced
+from requorum.diagnosis.survivor import candidates, describe_uncommitted, loss_if_forced
 from requorum.engine.fixtures.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.facts.host import HostFacts

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.unreachable import unreachable_host_problem
+from requorum.diagnosis.unreachable import unreachable_host_problem
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost

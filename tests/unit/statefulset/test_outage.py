@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.consent import LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.facts.machine.disk import Room
@@ -31,7 +32,7 @@ from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 STOPPED = survey(*map(absent, range(3)))
 TWO_EMPTY = {1: EMPTY, 2: EMPTY}
 COMPLETE = Forecast("the volumes", REVISION, key_count=100, size=1 << 20, highest_revision=REVISION)
-LOSSY = replace(COMPLETE, revision=390, losses=("Some writes are lost.",), needs=Decisions(accept_loss=True))
+LOSSY = replace(COMPLETE, revision=390, losses=("Some writes are lost.",), needs=frozenset([LossKind.REBUILD]))
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])

@@ -12,6 +12,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.consent import LossKind
 from requorum.diagnosis.assessment.origins import revision_of
 from requorum.engine.survey import wal_cache
 from requorum.engine.survey.member_data import fetch_database
@@ -66,7 +67,8 @@ class HostProvider:
         self.bases: Bases = _HostBases(self, left_out)
         self.wals: Wals = _HostWals(self, given.member_ids if given else frozenset())
         self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
-        self.advice, self.preferred = RECOVERY, inventory.decisions.survivor
+        self.advice = RECOVERY
+        self.preferred = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
 
     def find_voters(self, log: ClusterLog) -> list[Voters]:
         """Return the voters that the files record. They may be outdated, so the inventory's hosts count as voters too."""
@@ -245,7 +247,7 @@ class _HostBases(Bases):
 
 class _HostWals(Wals):
     def __init__(self, provider: HostProvider, given_ids: frozenset[int]) -> None:
-        super().__init__(provider.members, provider.inventory.decisions.survivor)
+        super().__init__(provider.members, provider.preferred)
         self._remotes, self._hosts, self._cleanup = provider.remotes, provider.hosts, provider.cleanup
         self._backups, self._given_ids = str(provider.inventory.backup.directory), given_ids
 

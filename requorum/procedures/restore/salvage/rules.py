@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum import invocation
+from requorum.consent import LossKind
 from requorum.diagnosis.assessment import excess
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.verdict.diagnose import Diagnosis
@@ -45,7 +46,7 @@ def is_chosen(found: Diagnosis, inventory: Inventory) -> bool:
     if excess.is_chosen(found.excess, inventory):
         return True
     is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in found.problems)
-    return is_asked and bool(inventory.decisions.survivor) and inventory.flag_accepts_loss
+    return is_asked and inventory.consent.allows(LossKind.SALVAGE_INSTEAD_OF_FORCE)
 
 
 def find_left_out(found: Diagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
@@ -63,7 +64,7 @@ def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) 
         facts.machine.data_hidden
         or (is_empty_host(facts) and (facts.machine.nearby_data or facts.machine.nearby_search_timed_out))
         for facts in reached
-        if not inventory.host(facts.name).lost
+        if not inventory.consent.is_lost(facts.name)
     )
 
 

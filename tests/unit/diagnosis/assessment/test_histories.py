@@ -14,8 +14,8 @@ import pytest
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
 from requorum.diagnosis.assessment.means import HISTORIES
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import Surveyor

@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import without_bootstrapped
 from requorum.diagnosis.assessment.origins import has_bootstrapped_since
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
@@ -215,4 +214,4 @@ def test_abort_does_not_take_a_cluster_of_one_for_a_forced_start() -> None:
     survivor = stopped(0, old(0))
     marker = marker_for(survivor, replace(recovery_marker(), members=member_lines(survivor)))
     hosts = survey(replace(survivor, marker=marker), emptied(1), serving(2, new(2, [2])))
-    assert plan_rollback(ACCEPTING, without_bootstrapped(ACCEPTING, hosts)).problems == ()
+    assert plan_rollback(ACCEPTING, hosts).problems == ()

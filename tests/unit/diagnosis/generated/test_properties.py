@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 
 from lab.drawn.messages import find_flaws
 from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.verdict.loss import Loss, Unread
+from requorum.diagnosis.loss import Loss, Unread
 from requorum.problems import Evidence
 from tests.unit.diagnosis.generated import fakes
 from tests.unit.diagnosis.generated.adapter import Outcome, recover

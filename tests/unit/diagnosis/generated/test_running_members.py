@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.loss import Unread
+from requorum.diagnosis.loss import Unread
 from tests.unit.builders import name
 from tests.unit.diagnosis.generated import fakes, test_properties
 from tests.unit.diagnosis.generated.adapter import recover

@@ -9,9 +9,9 @@ import pytest
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.misplaced_data import chosen_copy
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
+from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.survivor import candidates
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.facts.host import HostFacts

@@ -9,8 +9,8 @@ import pytest
 
 from requorum import operations
 from requorum.changes.files import RemoveFile
+from requorum.diagnosis.loss import NO_LOSS, SINCE_FORCED
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import FORCED_PATH, Marker

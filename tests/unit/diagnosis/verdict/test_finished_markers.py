@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.lineage import drop_finished_markers
+from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.engine.run import Run
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost

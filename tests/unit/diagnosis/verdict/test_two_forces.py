@@ -9,9 +9,9 @@ import pytest
 
 from requorum import operations
 from requorum.changes.files import RemoveFile
+from requorum.diagnosis.lineage import find_stale_members
+from requorum.diagnosis.loss import SINCE_FORCED
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import find_stale_members
-from requorum.diagnosis.verdict.loss import SINCE_FORCED
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost

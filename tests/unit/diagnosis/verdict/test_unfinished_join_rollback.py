@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.diagnosis.lineage import is_rollback_obsolete
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from tests.unit.builders import (

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.diagnosis.lineage import host_of
+from requorum.diagnosis.loss import NO_LOSS
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import host_of
-from requorum.diagnosis.verdict.loss import NO_LOSS
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from tests.unit.builders import (

@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 
+from requorum.diagnosis.loss import Unread
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.diagnosis.verdict.loss import Unread
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost

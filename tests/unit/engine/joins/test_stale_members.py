@@ -11,8 +11,8 @@ from typing import cast
 
 import pytest
 
+from requorum.diagnosis.unreachable import likely_urls
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.unreachable import likely_urls
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.joins import stale_members
 from requorum.engine.joins.stale_members import (

@@ -12,7 +12,7 @@ import pytest
 
 from requorum.changes.membership import PromoteMember
 from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.verdict.lineage import host_of
+from requorum.diagnosis.lineage import host_of
 from requorum.etcd.config.model import EtcdConfig, Launch, parse_hosts
 from requorum.facts.deployment import preamble
 from requorum.facts.network import ports

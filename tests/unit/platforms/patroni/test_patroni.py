@@ -15,7 +15,7 @@ import pytest
 
 from requorum.backups.key_store import KeyIndex
 from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.survivor import candidates
+from requorum.diagnosis.survivor import candidates
 from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from requorum.audit.plan_file import Basis, PlannedChange
-from requorum.diagnosis.verdict.loss import JOIN_ROLLBACK_LOSS
+from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS
 from requorum.plugin.plans.differences import at_start, in_changes, on_resume
 
 ROLES = {"a": ["survivor", "member"], "b": ["member"], "c": ["fenced", "rejoins"], "d": ["stays out", "unreachable"]}

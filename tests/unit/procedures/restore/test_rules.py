@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.diagnosis.restores import RestorePlan, as_record, record_for
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.snapshot import Replayed, Snapshot

@@ -111,10 +111,10 @@ def is_declared_lost(name: str, inventory: Inventory, survey: Survey, member: Me
     If the inventory has no host for `member`, `name` is empty, and `--lost` has to name the member itself.
     """
     if member and not name:
-        is_named = any(is_name_of(member, one) for one in inventory.decisions.lost if one not in survey)
+        is_named = any(is_name_of(member, word) for word in inventory.decisions.lost if word not in survey)
         return is_named and not shows_signs_of_life(name, member, survey)
     facts = survey[name]
-    if not inventory.host(name).lost or not isinstance(facts, UnreachableHost) or facts.alive:
+    if not inventory.consent.is_lost(name) or not isinstance(facts, UnreachableHost) or facts.alive:
         return False
     addresses = addresses_of_host(name, inventory, survey) | (addresses_of_member(member) if member else set())
     return not is_listening(addresses, survey)

@@ -22,9 +22,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
+from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
-from requorum.diagnosis.verdict.loss import Loss, Unread
+from requorum.diagnosis.lineage import is_half_forced, last_committed
+from requorum.diagnosis.loss import Loss, Unread
 from requorum.diagnosis.wording import Routine, acceptance, lines, rerun_with, selection
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
@@ -197,22 +198,15 @@ def choose_survivor(
     if chosen is None:
         return Choice(refusals, problems=(_survivor_not_eligible(inventory, eligible),))
 
-    is_loss_accepted = inventory.flag_or_key_accepts_loss and bool(inventory.etcd.survivor)
-    if _is_behind(chosen, ranked) and not is_loss_accepted:
+    if _is_behind(chosen, ranked) and not inventory.consent.allows(LossKind.NEWER_WAL):
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
     return _explain_choice(inventory, chosen, eligible, ranked, is_behind=is_behind)
 
 
 def _find_demanded(inventory: Inventory, ranked: Sequence[Candidate]) -> Candidate | None:
-    """Return the named candidate if `--accept-loss` insists on its data, whether or not it is eligible.
-
-    The key `accept_loss` does not count, because it may be left in the inventory from another outage.
-    """
-    if inventory.flag_accepts_loss:
-        for candidate in ranked:
-            if candidate.name == inventory.etcd.survivor:
-                return candidate
-    return None
+    """Return the named candidate if the operator insists on its data, whether or not it is eligible."""
+    named = inventory.consent.survivor_for(LossKind.INELIGIBLE_SURVIVOR)
+    return next((candidate for candidate in ranked if candidate.name == named), None)
 
 
 def _check_forceable(
@@ -308,7 +302,7 @@ def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
 
 def ask_for_salvage(code: str, summary: str, newest: Candidate) -> Problem:
     """Return the problem that only a salvage can keep this data. A learner or removed member may still beat a snapshot."""
-    flags = Decisions(survivor=newest.name, accept_loss=True)
+    flags = flags_for(LossKind.SALVAGE_INSTEAD_OF_FORCE, newest.name)
     remedy = lines(
         f"{newest.name} may have the newest data (revision {newest.revision}). Leave its data as it is.",
         "Restore the cluster from a snapshot if you have one at a higher revision.",
@@ -323,7 +317,7 @@ def _survivor_behind(
     is_named = inventory.etcd.survivor is not None
     best_eligible, newest = _best(eligible), _best(ranked)
     best_without_tail = _best([replace(c, keep_tail=False) for c in ranked])
-    anyway = recommended = Decisions(survivor=chosen.name, accept_loss=True)
+    anyway = recommended = flags_for(LossKind.NEWER_WAL, chosen.name)
     options = []
     if newest.refusal and best_without_tail.name == newest.name and not best_without_tail.refusal:
         select = f", and {rerun_with(Decisions(survivor=newest.name))}" * is_named
@@ -337,7 +331,7 @@ def _survivor_behind(
         recommended = Decisions(survivor=best_eligible.name, accept_loss=not complete)
         options.append(f"To use {best_eligible.name}, {rerun_with(recommended)}. {gain}")
     if newest.refusal and chosen.revision < newest.revision:
-        salvage = Decisions(survivor=newest.name, accept_loss=True)
+        salvage = flags_for(LossKind.SALVAGE_INSTEAD_OF_FORCE, newest.name)
         options.append(
             f"To keep the data of {newest.name} (revision {newest.revision}) by a salvage, {rerun_with(salvage)}."
         )

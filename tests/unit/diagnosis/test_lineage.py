@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 
 from requorum.changes.wal import RestoreWal
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import (
+from requorum.diagnosis.lineage import (
     check_advertised_address,
     check_wal_unchanged,
     find_stale_members,
     is_half_forced,
 )
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts

@@ -10,13 +10,13 @@ evidence can be read whether or not etcd is running, and it outlasts every recov
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from requorum.diagnosis.preflight.start_failures import advertised_url_problem
 from requorum.diagnosis.restores import find_superseded, is_outdated
-from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
+from requorum.diagnosis.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of, voters_of
@@ -36,28 +36,35 @@ def own_id(facts: HostFacts) -> int | None:
     return facts.data.node_id if facts.data is not None else None
 
 
-def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey) -> str:
+def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey, discarded: Collection[str] = ()) -> str:
     """Return the inventory name of a member's host; empty if the inventory does not list it.
 
-    The member ID in a host's data or API takes precedence, because the URLs in its settings may be wrong.
+    The member ID in a host's data or API takes precedence, because the URLs in its settings may be wrong. That of a
+    `discarded` host is from another history, and shows nothing.
     """
-    for reached in reached_hosts(survey):
+    kept = [facts for facts in reached_hosts(survey) if facts.name not in discarded]
+    for reached in kept:
         if member.id == own_id(reached):
             return reached.name
+    with_member = {facts.name for facts in kept if own_id(facts) is not None and not is_freshly_bootstrapped(facts)}
     by_name = match_host_name(member.name, inventory.host_names)
     peers = {urlsplit(url).hostname for url in member.peer_urls}
     for host in inventory.etcd.hosts:
         facts = survey[host.name]
         if isinstance(facts, HostFacts):
             # A reprovisioned host may spell its URL differently, for example by name instead of by address.
-            is_emptied = own_id(facts) is None or is_freshly_bootstrapped(facts)
+            is_emptied = host.name not in with_member
             if (is_emptied and peers & {host.address, host.name}) or set(facts.conf.peer_urls) & set(member.peer_urls):
                 return host.name
         elif by_name == host.name or peers & names_of_host(host.name, inventory, survey):
             return host.name
     # An emptied host that has moved, or whose settings a recovery has moved, no longer advertises the member's URL.
-    emptied = (f for f in reached_hosts(survey) if own_id(f) is None and f.conf.name == member.name)
-    return next((f.name for f in emptied if (peers & set(f.move.old) if f.move else f.marker and f.marker.forces)), "")
+    for reached in reached_hosts(survey):
+        if reached.name not in with_member and reached.conf.name == member.name:
+            old = reached.move.old if reached.move else ()
+            if peers & set(old) or (not old and reached.marker and reached.marker.forces):
+                return reached.name
+    return ""
 
 
 def check_advertised_address(survivor: HostFacts, inventory: Inventory) -> list[Problem]:
@@ -150,7 +157,9 @@ def can_follow(facts: HostFacts, member: Member, listed: MemberList, *, written:
     qualify: it knows of no other voter and would serve alone.
     """
     data = facts.data
-    if data is None or data.error or data.node_id != member.id or (data.unwritten and written):
+    if data is None or data.error or data.node_id != member.id:
+        return False
+    if data.unwritten and (written or data.cluster_id != listed.cluster_id):
         return False
     alone = data.is_only_voter and len(listed.voters) > 1
     return not (alone or is_half_forced(facts) or facts.ran_committed)
