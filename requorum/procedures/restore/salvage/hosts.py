@@ -64,11 +64,11 @@ class HostProvider:
     ) -> None:
         self.inventory, self.remotes, self.hosts, self.runs, self.cleanup = inventory, remotes, hosts, runs, ExitStack()
         self.members: Sequence[Member] = [_member_of(facts) for facts in hosts]
+        self.preferred = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
         self.bases: Bases = _HostBases(self, left_out)
         self.wals: Wals = _HostWals(self, given.member_ids if given else frozenset())
         self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
         self.advice = RECOVERY
-        self.preferred = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
 
     def find_voters(self, log: ClusterLog) -> list[Voters]:
         """Return the voters that the files record. They may be outdated, so the inventory's hosts count as voters too."""
