@@ -12,6 +12,7 @@ from requorum.bundle import shell_script
 from requorum.engine.launcher_scripts import rules
 from requorum.engine.launcher_scripts.rules import Layout
 from requorum.engine.launcher_scripts.shell import Effects, FileTest, Shell
+from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
 from requorum.etcd.config.observed import DELETION_NOTE, launcher_of
 from requorum.etcd.config.shell import SHELLS
@@ -51,7 +52,7 @@ class LauncherScripts:
         there, and only with `starts_on_data`: a joiner starts empty in any case.
         """
         facts = self._facts
-        if not facts.conf.data_dir or not (self._launcher or starts_on_data) or facts.advisor.is_run_by_kubelet:
+        if not facts.conf.data_dir or not (self._launcher or starts_on_data):
             return []
         if note := self._answers.get("note"):
             return [rules.describe_note(facts.name, note)]
@@ -109,6 +110,10 @@ class LauncherScripts:
     @cached_property
     def _container(self) -> Container | None:
         """The member's container. Bitnami's scripts are left out, because what they do is known."""
+        unit = self._facts.unit
+        if self._facts.advisor.is_run_by_kubelet:
+            created = Created(command=unit.pod_command, environment=self._facts.conf.environment, mounts=unit.volumes)
+            return Container("", "etcd", "unknown", created=created)
         inspected = self._answers.get("container")
         container = docker.parse(inspected) if inspected else None
         return None if container and foreign.is_single_bitnami(container) else container
@@ -130,6 +135,9 @@ class LauncherScripts:
         return self._host_texts.get(path, "")
 
     def _read_in_container(self, path: str) -> str:
+        if self._facts.advisor.is_run_by_kubelet:  # No engine is asked, so only the files on volumes are followed.
+            on_host = host_path(path, self._facts.unit.volumes)
+            return self._ask(shlex.join(["ask_file", on_host])).get("text", "") if on_host else ""
         if path not in self._container_texts and self._container:
             call = shlex.join(["ask_container_file", self._engine, self._container.id, path])
             self._container_texts[path] = self._ask(call).get("text", "")
@@ -196,7 +204,7 @@ class LauncherScripts:
         paths = {test: host_path(test[1], container.created.mounts) for test in tests}
         results = self._test({test: path for test, path in paths.items() if path})
         for test, path in paths.items():
-            if not path and test[0] in ("-f", "-e"):
+            if not path and container.id and test[0] in ("-f", "-e"):
                 answers = self._ask(shlex.join(["ask_container_has", self._engine, container.id, test[1]]))
                 if "exists" in answers:
                     results[test] = answers["exists"] == "yes"

@@ -47,6 +47,8 @@ class Manifest:
     memory_limit: str = ""
     volume_names: tuple[str, ...] = ()
     """The name of each of `volumes`."""
+    words: tuple[str, ...] = field(default=(), repr=False)
+    """The container's command and arguments, as they are passed."""
 
     @property
     def sha256(self) -> str:
@@ -99,16 +101,12 @@ def parse(text: str, path: str) -> Manifest:
     """
     root = root_of(text, path)
     container = etcd_container(root, path)
-    words = [
-        item.value
-        for key, value in container.value
-        if key.value in ("command", "args") and isinstance(value, yaml.SequenceNode)
-        for item in sorted(value.value, key=lambda node: node.start_mark.index)
-    ]
+    lists = (child(container, "command"), child(container, "args"))
+    words = [str(item.value) for node in lists if isinstance(node, yaml.SequenceNode) for item in node.value]
     keys = [str(key.value) for key, _ in container.value]
     image = next((str(value.value) for key, value in container.value if key.value == "image"), "")
     probe_command = " ".join(word for key, value in container.value if key.value == PROBE for word in _scalars(value))
-    command = " ".join(" ".join(map(str, words)).split())
+    command = " ".join(" ".join(words).split())
     user = child(container, "securityContext", "runAsUser") or child(root, "spec", "securityContext", "runAsUser")
     group = child(container, "securityContext", "runAsGroup") or child(root, "spec", "securityContext", "runAsGroup")
     mounts = mounts_of(root, container, path)
@@ -126,6 +124,7 @@ def parse(text: str, path: str) -> Manifest:
         user=str(user.value) if user else "",
         group=str(group.value) if group else "",
         memory_limit=str(getattr(child(container, "resources", "limits", "memory"), "value", "")),
+        words=tuple(words),
     )
 
 

@@ -244,6 +244,11 @@ class Unit:
         return self.pod.manifest.image if self.pod else self.runtime.image
 
     @property
+    def pod_command(self) -> tuple[str, ...]:
+        """The command and arguments in a static pod's manifest; empty for other runtimes."""
+        return self.pod.manifest.words if self.pod else ()
+
+    @property
     def probed(self) -> bool:
         """Whether this is a static pod with a liveness probe that a recovery removes."""
         return self.pod is not None and self.pod.manifest.probed and self.advisor.removes_probe

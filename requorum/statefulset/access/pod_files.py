@@ -1,4 +1,4 @@
-"""Read what only a member's container shows: its certificates, clock and open files. No Secret is requested."""
+"""Read what only a member's container shows: its certificates, clock and files. No Secret is requested."""
 
 from __future__ import annotations
 
@@ -45,6 +45,12 @@ def has_deleted_database(kubectl: Kubectl, pod: Pod) -> bool:
     """Return whether a running etcd is known to use a database that was deleted. That takes a shell."""
     links = _run_in_member(kubectl, pod, "list the open files", "ls -l /proc/[0-9]*/fd; echo end").stdout
     return links.endswith("end\n") and "/member/snap/db (deleted)" in links and "/member/snap/db\n" not in links
+
+
+def search_claim(kubectl: Kubectl, pod: Pod, *arguments: str) -> list[str]:
+    """Return the output of `nearby.sh` in a member's container. It is empty without a shell."""
+    result = _run_in_member(kubectl, pod, "search the claim", load_script("nearby.sh"), *arguments)
+    return result.stdout.splitlines() if result.exit == 0 else []
 
 
 def read_clock(kubectl: Kubectl, pod: Pod | PodShell) -> ClockOffset | None:

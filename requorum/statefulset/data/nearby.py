@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from posixpath import basename, dirname
 
+from requorum.diagnosis.wording import lines
+from requorum.problems import Problem
+from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.pod_files import search_claim
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.access.whole_claims import WHOLE_CLAIMS, describe_path
 from requorum.statefulset.data.copies import Copies, Directories
+from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Listing, NearbyData
+from requorum.statefulset.rules.causes import advise_plan
 
 
 def read_nearby_data(
@@ -28,6 +34,22 @@ def read_nearby_data(
         if content.has_writes:
             nearby.append(NearbyData(_describe_place(parts), label, content.highest_revision, content.wal_end))
     return tuple(nearby)
+
+
+def check_empty_members(kubectl: Kubectl, survey: Survey) -> Iterator[Problem]:
+    """Yield the members of an empty cluster whose claims have other data. A check has no pod to read that data with."""
+    if any(replica.revision > 1 for replica in survey.serving):
+        return
+    for replica in survey.serving:
+        if replica.pod is None or not replica.claims:
+            continue
+        directories = Directories.of(survey.workload, replica.name, "none")
+        own = (f"{directories.data}/member/snap", directories.wal or f"{directories.data}/member/wal")
+        output = search_claim(kubectl, replica.pod, *own, dirname(directories.own), dirname(directories.own_wal))
+        for parts in _pair_directories(output):
+            summary = f"It serves an empty store, but there is etcd data in {_describe_place(parts)}."
+            remedy = lines(advise_plan(), "If the cluster is meant to be empty, write any key to it instead.")
+            yield Problem("data-left-behind", replica.name, summary, remedy)
 
 
 def _pair_directories(output: Sequence[str]) -> list[dict[str, str]]:
