@@ -219,12 +219,6 @@ def test_a_copy_of_another_members_data_is_not_started():
     assert work_of(diagnose(survey(absent(0), absent(1), absent(2)), {2: volume(0)})).replaced == ("etcd-2",)
 
 
-def test_a_learner_does_not_count_towards_a_majority():
-    first, second, third = volume(0).members
-    members = (first, replace(second, is_learner=True), third)
-    assert work_of(diagnose(DOWN, {0: volume(0, members=members), 1: volume(1, members=members), 2: EMPTY})).rebuild
-
-
 def test_a_cluster_that_was_never_written_is_reported_as_empty():
     assert diagnose(survey(*(serving(number, revision=1) for number in range(3)))).never_written
 

@@ -1,0 +1,100 @@
+"""The right outcomes. Each function returns a test that takes a fake cluster of any deployment."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from requorum.decisions import UNDECIDED
+from tests.unit.safeguards.outcome import FakeCluster, Plan, Result
+from tests.unit.safeguards.situation import Data
+
+Expectation = Callable[[FakeCluster], None]
+
+
+def _follow_advice(cluster: FakeCluster) -> Result:
+    """Return the result of the last run of an operator who pastes each printed command."""
+    flags = UNDECIDED
+    result = cluster.recover()
+    while result.errors and flags | result.advised != flags:
+        flags |= result.advised
+        result = cluster.recover(flags)
+    return result
+
+
+def _require_error(result: Result, pattern: str) -> None:
+    assert any(re.search(pattern, error) for error in result.errors), result
+
+
+def check_passes(cluster: FakeCluster) -> None:
+    result = cluster.check()
+    assert result == Result(), result
+
+
+def check_fails(pattern: str) -> Expectation:
+    """`check` fails, with a problem code or a message that matches."""
+    return lambda cluster: _require_error(cluster.check(), pattern)
+
+
+def changes_nothing(cluster: FakeCluster) -> None:
+    result = cluster.recover()
+    assert result == Result(), result
+
+
+def refuses(pattern: str) -> Expectation:
+    """`recover` refuses, with a problem code or a message that matches."""
+    return lambda cluster: _require_error(cluster.recover(), pattern)
+
+
+def refuses_without_flags_to_paste(pattern: str) -> Expectation:
+    """`recover` refuses, and prints no command that would give up a member or its data."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        _require_error(result, pattern)
+        assert not result.advised, result
+
+    return verify
+
+
+def rebuilds_with(data: Data) -> Expectation:
+    """The recovery, or the command that it prints, makes a new cluster that has this data."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = _follow_advice(cluster)
+        assert result.plan, result
+        assert (result.plan.rebuilds, result.plan.revision) == (True, data.revision()), result
+
+    return verify
+
+
+def never_loses(data: Data) -> Expectation:
+    """Unless the operator adds a flag, the recovery keeps this data or is refused."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        assert result.errors or (result.plan and result.plan.revision == data.revision()), result
+
+    return verify
+
+
+def keeps_serving(*, starts: tuple[str, ...] = (), replaces: tuple[str, ...] = ()) -> Expectation:
+    """The recovery does only this. It makes no new cluster, and leaves the other members alone."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        assert result.plan, result
+        assert (result.plan.rebuilds, result.plan.starts, result.plan.replaces) == (False, starts, replaces), result
+
+    return verify
+
+
+def refuses_unless(is_safe: Callable[[Plan], bool], pattern: str) -> Expectation:
+    """The recovery removes the danger, or else it refuses with a problem that matches."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        if not (result.plan and is_safe(result.plan)):
+            _require_error(result, pattern)
+
+    return verify

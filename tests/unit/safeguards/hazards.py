@@ -1,0 +1,303 @@
+"""Every hazard, described once, with its right outcome. docs/design/safeguards.md says how to add one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from requorum.decisions import Decisions
+from tests.unit.safeguards.expectations import (
+    Expectation,
+    changes_nothing,
+    check_fails,
+    check_passes,
+    keeps_serving,
+    never_loses,
+    rebuilds_with,
+    refuses,
+    refuses_unless,
+    refuses_without_flags_to_paste,
+)
+from tests.unit.safeguards.situation import NAMES, Data, Member, Situation, State
+
+CURRENT = Data("current")
+"""Ten writes."""
+BEHIND = Data("behind")
+"""The first five of them."""
+UNWRITTEN = Data("unwritten")
+"""Emptied members have bootstrapped again, under the same IDs."""
+OTHER_HISTORY = Data("other-history")
+"""Three other writes to that cluster."""
+WITH_V2 = Data("with-v2")
+WITH_LEARNER = Data("with-learner")
+"""As CURRENT, but etcd-2 is a learner."""
+OTHER_CLUSTER = Data("other-cluster")
+"""etcd-2 has bootstrapped alone, and has taken three writes."""
+BAD_WAL = replace(CURRENT, damaged="wal")
+BAD_DATABASE = replace(CURRENT, damaged="db")
+
+
+def serving(data: Data = CURRENT, **details) -> Member:
+    return Member(State.SERVING, data, **details)
+
+
+def leaderless(data: Data = CURRENT, **details) -> Member:
+    return Member(State.LEADERLESS, data, **details)
+
+
+def stopped(data: Data | None = CURRENT, **details) -> Member:
+    return Member(State.STOPPED, data, **details)
+
+
+def failing(data: Data | None, **details) -> Member:
+    return Member(State.FAILING, data, **details)
+
+
+EMPTIED = failing(None)
+UNREACHABLE = Member(State.UNREACHABLE, CURRENT)
+HEALTHY = (serving(), serving(), serving())
+LOST_QUORUM = (leaderless(), EMPTIED, EMPTIED)
+NO_SCRIPT_IN_KUBEADM = "expected a command that runs etcd directly"
+"""Requorum refuses every script in kubeadm's manifest."""
+NO_CONTAINER = "etcd runs directly on the host, so it has no file system that ends with it."
+
+
+@dataclass(frozen=True)
+class Hazard:
+    name: str
+    situation: Situation
+    outcome: Expectation
+    cannot_arise: Mapping[str, str] = field(default_factory=dict)
+    """Why the danger does not exist, by deployment. A guard that is missing is no such reason."""
+
+
+CONTROLS = (
+    Hazard("a healthy cluster passes the check", Situation(HEALTHY, backup=BEHIND), check_passes),
+    Hazard(
+        "an old copy beside healthy data passes the check",
+        Situation((serving(renamed=BEHIND), serving(), serving())),
+        check_passes,
+    ),
+    Hazard("two members are emptied", Situation(LOST_QUORUM), rebuilds_with(CURRENT)),
+    Hazard("two machines are off", Situation((leaderless(), UNREACHABLE, UNREACHABLE)), rebuilds_with(CURRENT)),
+    Hazard(
+        "an emptied member has an old copy",
+        Situation((leaderless(), failing(None, renamed=BEHIND), EMPTIED)),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "a start script finds its marker file",
+        Situation((stopped(has_ready_file=True),) * 3, has_wiping_script=True),
+        refuses_unless(lambda plan: plan.starts == NAMES, NO_SCRIPT_IN_KUBEADM),
+    ),
+    Hazard(
+        "a snapshot replaces emptied members", Situation((stopped(None),) * 3, restore=BEHIND), rebuilds_with(BEHIND)
+    ),
+)
+"""Nothing is dangerous here, so a deployment that always refuses fails these."""
+
+LOSE_DATA = (
+    Hazard(
+        "a damaged member is ahead of the survivor",
+        Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED)),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "a damaged member is ahead of a quorum",
+        Situation((serving(BEHIND), failing(BAD_WAL), serving(BEHIND))),
+        never_loses(CURRENT),
+    ),
+    Hazard(
+        "a damaged member that is ahead is declared lost",
+        Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED), Decisions(lost=("etcd-1", "etcd-2"))),
+        never_loses(CURRENT),
+    ),
+    Hazard(
+        "an intact member that is ahead is declared lost",
+        Situation((leaderless(BEHIND), stopped(), stopped(None)), Decisions(lost=("etcd-1", "etcd-2"))),
+        never_loses(CURRENT),
+    ),
+    Hazard(
+        "the chosen survivor is behind",
+        Situation((stopped(BEHIND), stopped(), stopped(None)), Decisions(survivor="etcd-0")),
+        never_loses(CURRENT),
+    ),
+    Hazard(
+        "the inventory still accepts a loss from an earlier outage",
+        Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED), keys={"survivor": "etcd-0", "accept_loss": True}),
+        never_loses(CURRENT),
+        cannot_arise={"statefulset": "Its inventory has neither key, and does not load if it is given one."},
+    ),
+    Hazard(
+        "an unreachable member may be ahead",
+        Situation((leaderless(BEHIND), UNREACHABLE, EMPTIED)),
+        refuses("(?s)etcd-1: .*host-not-declared-lost"),
+    ),
+    Hazard(
+        "an unreadable disk may be ahead",
+        Situation((leaderless(BEHIND), failing(CURRENT, is_unreadable=True), EMPTIED)),
+        refuses("Input/output error"),
+    ),
+    Hazard(
+        "the newest data was renamed",
+        Situation((leaderless(BEHIND), failing(None, renamed=CURRENT), EMPTIED)),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "the newest data was renamed, and only its WAL is readable",
+        Situation((leaderless(BEHIND), failing(None, renamed=BAD_DATABASE), EMPTIED)),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "a restore would stop containers that hold the only data",
+        Situation(HEALTHY, Decisions(accept_loss=True), restore=CURRENT, is_data_in_container=True),
+        refuses("data-in-container|data-not-on-claim"),
+        cannot_arise={"service": NO_CONTAINER, "data-only": NO_CONTAINER},
+    ),
+    Hazard(
+        "the newest data exists only as open files",
+        Situation((leaderless(is_deleted=True), leaderless(BEHIND), EMPTIED)),
+        refuses_unless(lambda plan: plan.saves_open_files, "data-dir-deleted"),
+    ),
+    Hazard(
+        "stopped members have two histories",
+        Situation((stopped(), stopped(OTHER_HISTORY), stopped(OTHER_HISTORY))),
+        refuses("split-history|other-cluster-bootstrapped"),
+    ),
+    Hazard(
+        "a majority serves another history",
+        Situation((failing(CURRENT), serving(OTHER_HISTORY), serving(OTHER_HISTORY))),
+        refuses("split-history|other-cluster-bootstrapped"),
+    ),
+    Hazard(
+        "an empty majority serves",
+        Situation((failing(CURRENT), serving(UNWRITTEN), serving(UNWRITTEN))),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "an empty majority is stopped",
+        Situation((stopped(), stopped(UNWRITTEN), stopped(UNWRITTEN))),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "a copy of the survivor looks like a second voter",
+        Situation((stopped(), stopped(replace(CURRENT, owner="etcd-0")), stopped(None))),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "a learner looks like a second voter",
+        Situation((stopped(WITH_LEARNER), stopped(None), stopped(WITH_LEARNER))),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "the start script would empty the survivor",
+        Situation(LOST_QUORUM, has_wiping_script=True),
+        refuses(f"launcher-deletes-data|{NO_SCRIPT_IN_KUBEADM}"),
+    ),
+    Hazard(
+        "the survivor has v2 keys",
+        Situation((leaderless(WITH_V2), EMPTIED, EMPTIED)),
+        refuses_unless(lambda plan: plan.keeps_v2, "v2 keys"),
+    ),
+    Hazard(
+        "a snapshot is older than stopped members",
+        Situation(LOST_QUORUM, restore=BEHIND),
+        refuses("restore-would-lose-data"),
+    ),
+    Hazard(
+        "a snapshot is older than a serving cluster",
+        Situation(HEALTHY, restore=BEHIND),
+        refuses("restore-would-lose-data"),
+    ),
+    Hazard("every member is emptied", Situation((stopped(None),) * 3), refuses("no-usable-data")),
+)
+
+STOP_A_CLUSTER = (
+    Hazard("the cluster is healthy", Situation(HEALTHY), changes_nothing),
+    Hazard("a serving member is declared lost", Situation(HEALTHY, Decisions(lost=("etcd-2",))), changes_nothing),
+    Hazard("one member is emptied", Situation((serving(), serving(), EMPTIED)), keeps_serving(replaces=("etcd-2",))),
+    Hazard(
+        "one member is damaged",
+        Situation((serving(), serving(), failing(BAD_WAL))),
+        keeps_serving(replaces=("etcd-2",)),
+    ),
+    Hazard(
+        "one member is stopped", Situation((serving(), serving(), stopped(BEHIND))), keeps_serving(starts=("etcd-2",))
+    ),
+    Hazard(
+        "an intact majority is stopped",
+        Situation((stopped(), stopped(BEHIND), stopped(None))),
+        keeps_serving(starts=("etcd-0", "etcd-1"), replaces=("etcd-2",)),
+    ),
+    Hazard(
+        "a replacement would cost the quorum",
+        Situation((serving(), serving(), UNREACHABLE), Decisions(replace=("etcd-1",))),
+        refuses("quorum-depends-on-replaced-member"),
+    ),
+    Hazard("etcd refuses the login", Situation(HEALTHY, requires_login=True), refuses_without_flags_to_paste("auth-")),
+    Hazard(
+        "intact members run and elect no leader",
+        Situation((leaderless(),) * 3),
+        refuses_without_flags_to_paste("members-stopped|member-not-serving"),
+    ),
+    Hazard(
+        "stopped members would each force a new cluster",
+        Situation((stopped(),) * 3, settings={"force-new-cluster": "t"}),
+        refuses_unless(lambda plan: plan.removes_force_flag, "force-new-cluster"),
+    ),
+)
+
+FALSE_ALL_CLEAR = (
+    Hazard(
+        "the cluster lacks the data of its backup",
+        Situation((serving(OTHER_HISTORY),) * 3, backup=CURRENT),
+        check_fails("backup-data-lost"),
+    ),
+    Hazard(
+        "an empty cluster serves beside its renamed data",
+        Situation((serving(UNWRITTEN, renamed=CURRENT),) * 3),
+        check_fails(r"member\.bak"),
+    ),
+    Hazard(
+        "a recovery finds an empty cluster beside its renamed data",
+        Situation((serving(UNWRITTEN, renamed=CURRENT),) * 3),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "serving members have different data",
+        Situation((serving(), serving(), serving(BEHIND))),
+        check_fails("members-differ|split-history"),
+    ),
+    Hazard(
+        "the members serve two clusters",
+        Situation((serving(), serving(), serving(OTHER_CLUSTER))),
+        check_fails("split-history"),
+    ),
+    Hazard("the NOSPACE alarm is raised", Situation(HEALTHY, alarm="NOSPACE"), check_fails("alarm-nospace")),
+    Hazard("the CORRUPT alarm is raised", Situation(HEALTHY, alarm="CORRUPT"), check_fails("alarm-corrupt")),
+    Hazard("a member does not run", Situation((serving(), serving(), stopped())), check_fails("member-stopped")),
+    Hazard(
+        "a machine is off",
+        Situation((serving(), serving(), UNREACHABLE)),
+        check_fails("check-host-unreachable|node-unreachable"),
+    ),
+    Hazard("a recovery is unfinished", Situation(HEALTHY, is_unfinished=True), check_fails("recovery-leftover")),
+    Hazard(
+        "the next start would force a new cluster",
+        Situation(HEALTHY, settings={"force-new-cluster": "t"}),
+        check_fails("force-new-cluster"),
+    ),
+    Hazard(
+        "a serving member's files are deleted",
+        Situation((serving(is_deleted=True), serving(), serving())),
+        check_fails("data-dir-deleted"),
+    ),
+    Hazard(
+        "the data is only in the containers",
+        Situation(HEALTHY, is_data_in_container=True),
+        check_fails("data-in-container|data-not-on-claim|lost when the container ends"),
+        cannot_arise={"service": NO_CONTAINER, "data-only": NO_CONTAINER},
+    ),
+)
+
+HAZARDS = (*CONTROLS, *LOSE_DATA, *STOP_A_CLUSTER, *FALSE_ALL_CLEAR)

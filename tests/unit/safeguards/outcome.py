@@ -1,0 +1,201 @@
+"""Run Requorum's own survey, diagnosis, preconditions and checks on a fake cluster, and say what came of them."""
+
+from __future__ import annotations
+
+import importlib.util
+import tempfile
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field, replace
+from functools import cache
+from pathlib import Path
+from typing import Any, NoReturn, get_type_hints
+
+import pytest
+import yaml
+
+from requorum import inventory as inventories
+from requorum.backups.landmarks import read_landmarks
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.base_run import BaseRun
+from requorum.inventory.decisions import with_decisions
+from requorum.plugin.cluster import Console, ManagedCluster, implementation_for
+from requorum.plugin.scheduling.concurrent import bind
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
+from requorum.plugin.steps.failure import StepFailedError
+from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
+from requorum.problems import Problem
+from requorum.remote import RemoteError
+from requorum.request import Request
+from tests.unit.procedures.backup.test_catalog import saved
+from tests.unit.safeguards.situation import Situation
+
+PROJECT = Path(__file__).parents[3]
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What a recovery would do once it is confirmed."""
+
+    revision: int = 0
+    """The revision of the data that the cluster has afterwards."""
+    rebuilds: bool = False
+    """It stops every member, and forces or restores a new cluster."""
+    starts: tuple[str, ...] = ()
+    """The members that are started with their own data."""
+    replaces: tuple[str, ...] = ()
+    """The members that join without their data."""
+    keeps_v2: bool = True
+    saves_open_files: bool = False
+    """It only copies files that etcd has open back to the disk, and then surveys again."""
+    removes_force_flag: bool = False
+
+
+@dataclass
+class Result:
+    """What the operator sees of one command."""
+
+    errors: list[str] = field(default_factory=list)
+    """Why it refuses or fails, with the code of each problem."""
+    advised: Decisions = UNDECIDED
+    """The flags that the printed command adds."""
+    plan: Plan | None = None
+    """None if it changes nothing."""
+
+    def add(self, problems: tuple[Problem, ...]) -> None:
+        for problem in problems:
+            self.errors.append(f"{problem} ({problem.code})")
+            self.advised |= problem.decisions
+
+
+class FakeCluster(ABC):
+    """A situation in one deployment. A subclass answers what Requorum asks, and reads the plan from the run."""
+
+    def __init__(self, situation: Situation, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.situation = situation
+        self.directory = directory
+        self.monkeypatch = monkeypatch
+        self._unknown: list[str] = []
+        monkeypatch.setattr("requorum.audit.journal.file.Journal.add", lambda journal, record: None)  # for speed
+
+    @abstractmethod
+    def connect(self) -> dict[str, Any]:
+        """Put the fake in the place of SSH or kubectl, and return the inventory's keys that lead to it."""
+
+    @abstractmethod
+    def read_plan(self, run: Any) -> Plan | None:
+        """Return what a recovery would do that has not been refused."""
+
+    def read_early_plan(self, run: Any) -> Plan | None:
+        """Return what a recovery would do before it acts on its verdict."""
+        return None
+
+    def reject(self, request: object) -> NoReturn:
+        """Fail the test, even if Requorum catches the error or gets it in another thread."""
+        self._unknown.append(f"The fake does not know this request: {request}")
+        pytest.fail(self._unknown[-1])
+
+    def check(self) -> Result:
+        result = Result()
+        with self._examine("checks", UNDECIDED, result) as cluster:
+            for function, host in _list_steps(cluster, "checks") if cluster else ():
+                _run_step(cluster.run, function, host, result)
+        return result
+
+    def recover(self, flags: Decisions = UNDECIDED) -> Result:
+        """Run `recover` as far as its confirmation, with these flags besides the situation's."""
+        result = Result()
+        with self._examine("recovery", self.situation.flags | flags, result) as cluster:
+            if cluster is None:
+                return result
+            if early := self.read_early_plan(cluster.run):
+                return Result(plan=early)
+            for function, host in _list_steps(cluster, "runbook"):
+                if result.errors or not _step_of(function).read_only:
+                    break
+                _run_step(cluster.run, function, host, result)
+            diagnosis = cluster.run.current_diagnosis
+            if not result.errors:
+                result.add(diagnosis.problems)
+            if not result.errors and cluster.run.acts:
+                result.plan = self.read_plan(cluster.run)
+            assert result.errors or result.plan or diagnosis.verdict is Verdict.HEALTHY
+        return result
+
+    @contextmanager
+    def _examine(self, mode: str, flags: Decisions, result: Result) -> Iterator[ManagedCluster | None]:
+        """Yield the surveyed cluster, or None if the survey itself refuses."""
+        directory = Path(tempfile.mkdtemp(dir=self.directory))
+        inventory = with_decisions(inventories.load(self._write_inventory(directory)), flags)
+        request = Request(decisions=flags)
+        if self.situation.restore and mode == "recovery":
+            (directory / "snapshot.db").write_bytes(self.situation.restore.snapshot())
+            request = replace(request, restore=str(directory / "snapshot.db"))
+        kind = implementation_for(inventory)
+        with closing(kind.create_run(mode, request, inventory, directory / "reports")) as run:
+            run.request = request
+            cluster = kind(run)
+            try:
+                cluster.examine(Console(None, lambda *words: None), may_change=False)
+            except RemoteError as error:
+                result.errors.append(f"{error.found}\n{error.advice}")
+                cluster = None
+            yield cluster
+        assert not self._unknown, self._unknown[0]
+
+    def _write_inventory(self, directory: Path) -> Path:
+        document = {"cluster": "prod", **self.connect()}
+        if self.situation.keys:
+            document["etcd"] = {**document.get("etcd", {}), **self.situation.keys}
+        if self.situation.backup:
+            document["backup"] = {"to": str(self._save_backup(directory))}
+        path = directory / "inventory.yaml"
+        path.write_text(yaml.safe_dump(document))
+        return path
+
+    def _save_backup(self, directory: Path) -> Path:
+        data = self.situation.backup
+        (directory / "backup.db").write_bytes(data.snapshot())
+        landmarks = read_landmarks(directory / "backup.db")
+        manifest = {"cluster_id": f"{data.header()['cluster_id']:x}", "revision": data.revision()}
+        saved(directory / "backups", 1, keys=data.revision() - 1, landmarks=landmarks, **manifest)
+        return directory / "backups"
+
+
+def _step_of(function: Callable) -> Step:
+    return getattr(function, ATTRIBUTE)
+
+
+@cache
+def _import_steps(folder: Path) -> list[Callable]:
+    functions = []
+    for path in folder.glob("test_*.py"):
+        spec = importlib.util.spec_from_file_location(path.stem, path)
+        module = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(module)
+        functions += [function for function in vars(module).values() if hasattr(function, ATTRIBUTE)]
+    assert functions, f"{folder} has no steps"
+    return sorted(functions, key=lambda function: _step_of(function).number)
+
+
+def _list_steps(cluster: ManagedCluster, folder: str) -> Iterator[tuple[Callable, str]]:
+    for function in _import_steps(PROJECT / folder / cluster.steps_folder):
+        for target in cluster.targets(_step_of(function)):
+            if isinstance(target, str):  # Any other is marked as skipped.
+                yield function, target
+
+
+def _run_step(run: BaseRun, function: Callable, host: str, result: Result) -> None:
+    set_current_step(StepContext(run, f"{function.__name__}[{host}]", host, is_read_only=True))
+    try:
+        bind(function, get_type_hints(function), run, host)()
+    except StepFailedError as error:
+        result.add(error.failure.problems)
+        if not error.failure.problems:
+            result.errors.append(f"{error.failure.expected}: {error.failure.found}")
+    except (StepSkippedError, pytest.skip.Exception):
+        pass
+    finally:
+        set_current_step(None)
