@@ -52,10 +52,11 @@ def examine_members(
     failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
     causes = [find_pod_cause(survey, replica) for replica in failed]
     lost_volumes = _read_stuck_pods(survey, list(filter(None, causes)), decisions, inspector)
+    declared_lost = list(filter(Consent(decisions).is_lost, survey.replicas))
     if decisions.survivor in lost_volumes and _is_unschedulable(survey.replicas[decisions.survivor]):
         # `--lost` cannot name the survivor. Its data is kept, and the cluster is recovered without its pod.
-        decisions = replace(decisions, lost=(*decisions.lost, decisions.survivor))
-    lost += _require_no_causes(survey, list(filter(None, causes)), decisions, readable=lost_volumes)
+        declared_lost.append(decisions.survivor)
+    lost += _require_no_causes(survey, list(filter(None, causes)), declared_lost, readable=lost_volumes)
     left_out = _find_left_out_by_rebuild(survey, replicas, decisions)
     refuse_if(check_dns(survey), may_pass=True)
 
@@ -71,7 +72,7 @@ def examine_members(
         if volume.listing:
             refuse_if(check_version(name, volume.listing.version))
             causes.append(find_full_volume(survey.replicas[name], volume.listing.room))
-    lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
+    lost += _require_no_causes(survey, list(filter(None, causes)), declared_lost)
 
     readable = {name: volume for name, volume in sorted((volumes | lost_volumes).items()) if not volume.obstacle}
     misplaced = find_misplaced_data(survey, readable, inspector)
@@ -129,7 +130,7 @@ def _find_just_fenced(survey: Survey, replicas: Sequence[Replica]) -> tuple[str,
 
 
 def _require_no_causes(
-    survey: Survey, causes: Sequence[Problem], decisions: Decisions, readable: Collection[str] = ()
+    survey: Survey, causes: Sequence[Problem], declared_lost: Collection[str], readable: Collection[str] = ()
 ) -> tuple[str, ...]:
     """Raise RefusalError for the causes, except for members that are rightly declared lost. Return those."""
     lost = []
@@ -138,7 +139,7 @@ def _require_no_causes(
     for cause in causes:
         if cause.code not in MOUNT_OBSTACLES:
             problems.append(cause)
-        elif Consent(decisions).is_lost(cause.host):
+        elif cause.host in declared_lost:
             lost.append(cause.host)
         elif cause.host in readable:
             summary = lines(cause.summary, "Its volume can be read.")
