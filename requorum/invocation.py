@@ -107,6 +107,11 @@ def again(adding: Decisions) -> str:
     return f"{shlex.join(kept[:end])} {_current.decisions | adding} {shlex.join(kept[end:])}".rstrip()
 
 
+def as_argument(path: object) -> str:
+    """Return a path in a form that no command takes for an option."""
+    return f"./{path}" if str(path).startswith("-") else str(path)
+
+
 def command_like(argv: Sequence[str], mode: str, inventory: str) -> str:
     """Return the command for a mode and an inventory, in the form of a recorded command line."""
     return Request(inventory=inventory, typed=tuple(argv)).command(mode)

@@ -19,6 +19,7 @@ from requorum.facts.deployment.config_files import beside, location
 from requorum.facts.host import HostFacts
 from requorum.parsing.diff import unified_hunks
 from requorum.parsing.file_secrets import redact_env_file
+from requorum.parsing.words import common_length
 from requorum.parsing.yaml_secrets import redact_yaml
 from requorum.remote import redact
 
@@ -198,8 +199,8 @@ def _with_client_file(facts: Facts, path: str, text: str | None) -> Facts:
 
 def _differences(old: bytes, new: bytes) -> list[tuple[int, int, bytes]]:
     """Return the start and end of each part of `old` that differs, word by word, with what replaces it."""
-    prefix = _common_prefix_length(old, new)
-    suffix = _common_prefix_length(old[prefix:][::-1], new[prefix:][::-1])
+    prefix = common_length(old, new)
+    suffix = common_length(old[prefix:][::-1], new[prefix:][::-1])
     before, after = (re.findall(rb"\s+|\S+", text[prefix : len(text) - suffix]) for text in (old, new))
     starts = list(accumulate(map(len, before), initial=prefix))
     return [
@@ -207,11 +208,6 @@ def _differences(old: bytes, new: bytes) -> list[tuple[int, int, bytes]]:
         for kind, old_start, old_end, new_start, new_end in SequenceMatcher(None, before, after, False).get_opcodes()
         if kind != "equal"
     ]
-
-
-def _common_prefix_length(one: bytes, other: bytes) -> int:
-    shorter = min(len(one), len(other))
-    return next((at for at in range(shorter) if one[at] != other[at]), shorter)
 
 
 def _base64(content: bytes) -> str:

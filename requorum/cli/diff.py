@@ -82,8 +82,8 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _as_json(sides: dict[str, Side], groups: list[Group]) -> Document:
+    from requorum.parsing.utf8 import escape
     from requorum.salvage.reading.difference import KINDS
-    from requorum.salvage.reading.etcdctl_output import escape
 
     document: Document = {
         name: {

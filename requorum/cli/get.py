@@ -159,7 +159,7 @@ def _report_left_out(wal: WalChanges) -> None:
 
 
 def _list_keys(keys: Collection[bytes]) -> str:
-    from requorum.salvage.reading.etcdctl_output import escape
+    from requorum.parsing.utf8 import escape
 
     lines = [f"  {escape(key)}" for key in sorted(keys)[:_NAMED_KEYS]]
     if len(keys) > _NAMED_KEYS:

@@ -11,9 +11,9 @@ from requorum import invocation
 from requorum.audit.stdout import write_bytes
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import USAGE_ERROR
-from requorum.parsing.utf8 import printable
+from requorum.parsing.utf8 import escape, printable
 from requorum.salvage.advice import get_command, is_argument
-from requorum.salvage.reading.etcdctl_output import escape, for_terminal, write_count, write_json, write_simple
+from requorum.salvage.reading.etcdctl_output import for_terminal, write_count, write_json, write_simple
 from requorum.salvage.reading.manifests import EncryptedError, NoObjectError, UnknownKindError, make_manifest
 from requorum.salvage.reading.selection import Selection
 

@@ -6,7 +6,6 @@ import argparse
 import os
 import sys
 from dataclasses import replace
-from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -63,11 +62,6 @@ def _snapshot(text: str) -> str:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def _unused_name() -> Path:
-    names = (f"salvaged-{number}.db" if number > 1 else "salvaged.db" for number in count(1))
-    return Path(next(name for name in names if not os.path.lexists(name)))
-
-
 def _read_cluster(inventory: Inventory, reports: Path, snapshot: str) -> History:
     from requorum.inventory.statefulset import StatefulSetInventory
     from requorum.procedures.restore.salvage.history import read_history
@@ -97,7 +91,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.plugin.output.history import describe_history, history_fields
     from requorum.procedures.restore.salvage.history import read_local_history
     from requorum.remote import RemoteError
-    from requorum.salvage.advice import RECOVERY
+    from requorum.salvage.advice import RECOVERY, find_unused_output
     from requorum.salvage.choice import choose_history
     from requorum.salvage.inputs import describe_unopened, open_inputs
 
@@ -113,7 +107,7 @@ def run(args: argparse.Namespace) -> int:
             else:
                 with open_inputs(args.paths, identities) as inputs:
                     choice = choose_history(inputs, "", None)
-                    advice = advice_for(args.paths, _unused_name(), identities, preferred=choice.preferred)
+                    advice = advice_for(args.paths, find_unused_output(), identities, preferred=choice.preferred)
                     history = read_local_history(choice.inputs, advice)
                     skipped = [*describe_unopened(inputs), *history.skipped, *choice.left_out, *choice.notes]
                     history = replace(history, skipped=skipped)

@@ -26,7 +26,7 @@ def showing_progress() -> AbstractContextManager[None]:
 
 def report_doubts(source: Source, keys: KeyRange) -> None:
     """Print what is damaged, left out or uncertain to standard error."""
-    from requorum.salvage.reading.etcdctl_output import escape
+    from requorum.parsing.utf8 import escape
 
     for label, sentences in (("DAMAGED", source.damage), ("note", source.notes)):
         if sentences:

@@ -91,7 +91,7 @@ def init(request: Request, say: Callable[[str], None]) -> None:
         otherwise = ["To write the inventory without logging in, add --no-connect."] if request.from_ansible else []
         raise InitError(str(error), *otherwise) from None
     draft = launching.apply(replace(apply_probes(draft, probes), unit=unit))
-    words = ["-i", _as_argument(request.output), *_password_options(request, passwords, probes)]
+    words = ["-i", invocation.as_argument(request.output), *_password_options(request, passwords, probes)]
     check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))
     commands = (f"{check}      # changes nothing", f"{plan}       # changes nothing", recover)
     output.create(request.output, _valid_text(draft, cluster, commands))
@@ -152,10 +152,6 @@ def _valid_text(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
 def _fault(problem: InventoryProblem) -> str:
     found = re.sub(r",? in line \d+", "", problem.found)  # of a file that the operator never sees
     return f"expected {problem.expected}, found {found}; fix: {problem.fix}."
-
-
-def _as_argument(path: Path) -> str:
-    return f"./{path}" if str(path).startswith("-") else str(path)
 
 
 def _password_options(request: Request, in_source: Collection[str], probes: Mapping[str, Probe]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Verify that text read from a host matches the file byte for byte."""
+"""Verify that text read from a host matches the file byte for byte, and make text safe to print."""
 
 from __future__ import annotations
 
@@ -31,3 +31,9 @@ def verified_text(text: str, digest: str, path: str) -> str:
 def printable(text: str) -> str:
     """Return the text with every unprintable or control character escaped."""
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode("ascii") for char in text)
+
+
+def escape(data: bytes) -> str:
+    """Return bytes as text without control characters. Backslashes are doubled, so that the text is unambiguous."""
+    text = data.replace(b"\\", b"\\\\").decode(errors="backslashreplace")
+    return text if text.isprintable() else printable(text)

@@ -147,15 +147,16 @@ def check_unit_loaded(facts: HostFacts) -> list[Problem]:
     ]
 
 
-def check_unit_enabled(facts: HostFacts) -> list[Problem]:
-    """Return a problem if the unit of etcd's supervisor does not start at boot."""
+def check_unit_enabled(facts: HostFacts, remedy: str = "") -> list[Problem]:
+    """Return a problem if the unit of etcd or its supervisor does not start at boot. The default remedy enables it."""
     state = facts.unit.file_state
     runtime = facts.unit.runtime
     if state not in NOT_AT_BOOT:
         return []
     unmask = f"systemctl unmask {runtime.short} && " if state.startswith("masked") else ""
     summary = f"etcd does not start at boot: {runtime.unit} is {state}."
-    return [Problem("not-started-at-boot", facts.name, summary, f"Run:\n  {unmask}systemctl enable {runtime.short}")]
+    remedy = remedy or f"Run:\n  {unmask}systemctl enable {runtime.short}"
+    return [Problem("not-started-at-boot", facts.name, summary, remedy)]
 
 
 def config_not_read(facts: HostFacts) -> Problem:

@@ -29,9 +29,8 @@ from requorum.etcd.config.values import parse_integer
 from requorum.facts.deployment.discovery_errors import advise_commands
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import Process
-from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.problems import Problem
-from requorum.runtimes.base import START_BY_RECOVERY, Runtime, check_no_conflicts, kill_if_hung
+from requorum.runtimes.base import START_BY_RECOVERY, Runtime, check_no_conflicts, check_unit_enabled, kill_if_hung
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""
@@ -118,15 +117,9 @@ class UnitRuntime(Runtime):
         return check_no_conflicts(facts)
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:
-        unit, short = facts.unit, facts.unit.runtime.short
-        if unit.file_state not in NOT_AT_BOOT or unit.runtime.manifest_missing:  # the verdict reports the manifest
+        if facts.unit.runtime.manifest_missing:  # the verdict reports the manifest
             return []
-        unmask = f"systemctl unmask {short} && " if unit.file_state.startswith("masked") else ""
-        remedy = f"Run:\n  {unmask}systemctl enable {short}"
-        if unit.fenced:
-            remedy = START_BY_RECOVERY
-        summary = f"etcd does not start at boot: {unit.runtime.unit} is {unit.file_state}."
-        return [Problem("not-started-at-boot", facts.name, summary, remedy)]
+        return check_unit_enabled(facts, START_BY_RECOVERY if facts.unit.fenced else "")
 
     def is_disabled(self, facts: HostFacts) -> bool:
         return facts.unit.file_state == "disabled"

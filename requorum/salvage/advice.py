@@ -6,6 +6,7 @@ import os
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 
 from requorum import invocation
@@ -26,6 +27,12 @@ def get_command(path: Path, key: bytes, options: Sequence[str]) -> str:
     if any(operand.startswith("-") for operand in operands):
         words = [*options, "--", *operands]
     return invocation.subcommand(invocation.join(["get", *words]))
+
+
+def find_unused_output() -> Path:
+    """Return a name for the result of a salvage that no file in the working directory has."""
+    names = (f"salvaged-{number}.db" if number > 1 else "salvaged.db" for number in count(1))
+    return Path(next(name for name in names if not os.path.lexists(name)))
 
 
 class Advice:

@@ -40,8 +40,6 @@ class Input:
     wal_dir: Path | None = None
     notes: tuple[str, ...] = ()
     """Sentences to show to the user, such as which files were left out."""
-    place: Path = Path()
-    """What `label` shows, without its escapes."""
     folders: dict[str, str] = field(default_factory=dict, compare=False)
     """How messages refer to `snap` and `wal`, whose files may have been unpacked to a temporary place."""
     stamps: dict[Path, Stamp] = field(default_factory=dict, compare=False, repr=False)
@@ -228,7 +226,6 @@ def _as_input(group: _Group, search: Search) -> Input:
         snap_dir=_directory_of([one for one in files if one.is_in_snap], search),
         wal_dir=_directory_of(group.segments, search),
         notes=group.notes,
-        place=place,
         folders={"wal" if one.is_segment else "snap": printable(str(one.place.parent)) for one in files},
         stamps={path: search.stamps[path] for path in watched if path in search.stamps},
         unopened=tuple(search.unopened),

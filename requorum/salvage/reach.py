@@ -120,7 +120,7 @@ class Linker:
 
     def _timeline(self, base: Base, entries: Stretch, with_past: bool) -> Timeline:
         if not entries and not with_past and base.snapshot:
-            return Timeline(base.revision, base.revision, [base.index], [0], [base.snapshot.key_count], (), ())
+            return Timeline(base.revision, base.revision, [base.index], [base.snapshot.key_count], (), ())
         key = (base, entries.label, len(entries), with_past)
         if key not in self._timelines:
             with _opened(base, "Load the database's keys") as image:

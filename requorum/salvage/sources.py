@@ -52,7 +52,6 @@ class Replay:
     entries: Stretch
     """The entries to apply. If there are none, the base is the result."""
     last_index: int
-    last_term: int
     revision: int
     key_count: int
     losses: tuple[str, ...] = ()
@@ -131,7 +130,7 @@ class Sources:
         differing = self._vote.hold()
         found = last_resort.plan_from(self.provider, [self._given] if self._given else self._backups(log))
         revision, index = found.revision, found.last_index
-        timeline = Timeline(revision, revision, [index], [found.last_term], [found.key_count], (), ())
+        timeline = Timeline(revision, revision, [index], [found.key_count], (), ())
         self.highest_revision = max(
             self.highest_revision, found.highest_revision, revision + max(0, log.last_index - index)
         )
@@ -146,7 +145,6 @@ class Sources:
             host="",
             entries=Stretch(),
             last_index=index,
-            last_term=found.last_term,
             revision=revision,
             key_count=found.key_count,
             losses=(*found.losses, *tie, *self._losses(reach, revision, log)),
@@ -496,7 +494,6 @@ class Sources:
             host=hosts[0].name if hosts else "",
             entries=entries,
             last_index=0 if is_rewound else timeline.index_at(revision),
-            last_term=timeline.term_at(revision),
             revision=revision,
             key_count=timeline.keys_at(revision),
             losses=losses,

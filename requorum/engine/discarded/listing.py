@@ -23,8 +23,8 @@ from requorum.diagnosis.wording import command, lines
 from requorum.engine.base_run import BaseRun
 from requorum.engine.local_disk import measure_locally
 from requorum.engine.roles import CONTROL_NODE
+from requorum.parsing.utf8 import escape
 from requorum.remote.atomic_file import atomic_file
-from requorum.salvage.reading.etcdctl_output import escape
 from requorum.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
 from requorum.salvage.reading.source import Source, open_remains, open_source
 

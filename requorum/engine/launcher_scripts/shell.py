@@ -16,6 +16,7 @@ from fnmatch import fnmatchcase
 from operator import eq, ge, gt, le, lt, ne
 
 from requorum.engine.launcher_scripts import syntax
+from requorum.etcd.config.command import ETCD_PROGRAM
 from requorum.etcd.config.shell import EXPANSION, SHELLS, Truth
 from requorum.etcd.config.traced import UNKNOWN
 
@@ -28,7 +29,6 @@ _UNCERTAIN = re.compile(f"[{UNKNOWN}{FROM_DATA}]")
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.DOTALL)
 _PARAMETER = re.compile(r"\$\{?(\w+|[@*#])(?:\[[@*]\])?(?:(:?[-=?+]|%/|,,|\^\^)(.*))?(?(2)\}|\}?)", re.DOTALL)
 _DATA_VARIABLE = re.compile(r"(?i).*(data|wal)_?(dir|path)?")
-_ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 _REMOVERS = ("rm", "unlink", "shred", "mv", "find")
 _WRAPPERS = re.compile(
     r"exec|command|sudo|su|runuser|gosu|su-exec|setpriv|chpst|(s6-)?setuidgid|env|nohup|setsid|nice|ionice|timeout|flock"
@@ -301,7 +301,7 @@ class Shell:
 
     def _call(self, words: list[str], node: syntax.Simple) -> None:
         name = posixpath.basename(words[0])
-        if _ETCD.fullmatch(name):
+        if ETCD_PROGRAM.fullmatch(name):
             self.effects.runs_etcd = True
         elif name in _REMOVERS:
             self._remove(name, words[1:], node)
@@ -324,9 +324,9 @@ class Shell:
                 self.run_script(word, words[index + 1 :], needs_shebang=False)
                 return
             name = posixpath.basename(word)
-            if "/" in word or name.endswith(".sh") or name in (*_REMOVERS, *SHELLS) or _ETCD.fullmatch(name):
+            if "/" in word or name.endswith(".sh") or name in (*_REMOVERS, *SHELLS) or ETCD_PROGRAM.fullmatch(name):
                 self._call([*words[index:], *([self.input] if wrapper == "xargs" else [])], node)
-                if "/" not in word or name in (*_REMOVERS, *SHELLS) or _ETCD.fullmatch(name):
+                if "/" not in word or name in (*_REMOVERS, *SHELLS) or ETCD_PROGRAM.fullmatch(name):
                     return
 
     def run_script(self, program: str, arguments: Sequence[str], *, needs_shebang: bool = True) -> None:

@@ -12,7 +12,7 @@ from requorum.etcd.config.model import ConfigError, MissingFileError, Port, Volu
 from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, given, line_of, of_word, origin, plain
 from requorum.parsing.env_file import Dialect, EnvFileError, variables
 
-_ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
+ETCD_PROGRAM = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 
 
 class UnfollowedError(ConfigError):
@@ -88,7 +88,7 @@ class Command:
 
     @property
     def is_etcd(self) -> bool:
-        return bool(_ETCD.fullmatch(self.program))
+        return bool(ETCD_PROGRAM.fullmatch(self.program))
 
     def resolve(self, path: str) -> str:
         return posixpath.normpath(posixpath.join(self.directory, path))

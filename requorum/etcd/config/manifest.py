@@ -14,6 +14,7 @@ from functools import lru_cache
 
 import yaml
 
+from requorum.etcd.config.command import ETCD_PROGRAM
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.model import (
     ConfigError,
@@ -45,7 +46,6 @@ UNFORCE_SED = f"/^ *{FORCE_MARK}/{{N;/\\n *{FORCE_ITEM}\\r\\?$/d}}"
 """The sed script that does what `without_force` does."""
 
 _FORCE_LINES = re.compile(rf"^ *{re.escape(FORCE_MARK)}.*\n *{FORCE_ITEM}\r?\n", re.MULTILINE)
-_ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +197,7 @@ def _read(text: str, path: str) -> _Container:
         raise ConfigError(f"{path}, line {line_of(odd)}: expected an argument of etcd, found a collection.")
     program = words[0].value if words and not words[0].value.startswith("-") else ""
     flags = dict(_flags(words[bool(program) :], environment))
-    if not words or (program and not _ETCD.fullmatch(posixpath.basename(program))):
+    if not words or (program and not ETCD_PROGRAM.fullmatch(posixpath.basename(program))):
         line = line_of(words[0] if words else node)
         raise ConfigError(f"{path}, line {line}: expected a command that runs etcd directly, with a list of flags.")
     normal = tuple((posixpath.normpath(source), posixpath.normpath(target)) for source, target in volumes)

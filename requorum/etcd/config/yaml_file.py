@@ -34,9 +34,9 @@ def read_settings(path: str, text: str) -> dict[str, Value]:
     root = _root(path, text)
     for key, node in _items(root):
         if key in _SECTIONS:
-            found |= {_SECTIONS[key] + k: _value(path, text, f"{key}.{k}", v) for k, v in _items(node)}
+            found |= {_SECTIONS[key] + k: _value(path, f"{key}.{k}", v) for k, v in _items(node)}
         elif key_of(key) == key:  # etcd ignores a certificate outside its section
-            found[key] = _value(path, text, key, node)
+            found[key] = _value(path, key, node)
     return found
 
 
@@ -90,7 +90,7 @@ def _items(node: yaml.Node | None) -> list[tuple[str, yaml.Node]]:
     return [*merged, *((key, value) for key, value in own if key != "<<")]
 
 
-def _value(path: str, text: str, key: str, node: yaml.Node) -> Value:
+def _value(path: str, key: str, node: yaml.Node) -> Value:
     if isinstance(node, yaml.ScalarNode):
         value = text_of(node).strip()
         # Unlike PyYAML, etcd's parser also takes a plain `y` or `n` for a boolean.

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.requests import V2, Auth, Operation, Put, Request, Txn, key_text, read_request
-from requorum.etcd.storage.wal.decode import Content, Padded, release
+from requorum.etcd.storage.wal.decode import Content, release, used_bytes
 
 SHOWN = 3
 """The number of users' keys after which the search ends."""
@@ -102,7 +102,7 @@ def _managers(value: bytes) -> list[str]:
 
 def has_kubernetes_write(segment: Content) -> bool:
     """Return whether one of the last requests in a segment, or the data of one entry, has a key that Kubernetes uses."""
-    end = _used_bytes(segment)
+    end = used_bytes(segment)
     for prefix in KUBERNETES_PREFIXES:
         at = max(2, end - TAIL_BYTES)
         while (at := segment.find(prefix, at + 1, end)) > 0:
@@ -114,8 +114,4 @@ def has_kubernetes_write(segment: Content) -> bool:
 
 def is_searched_whole(segment: Content) -> bool:
     """Return whether `has_kubernetes_write` sees every request in a segment."""
-    return _used_bytes(segment) <= TAIL_BYTES
-
-
-def _used_bytes(segment: Content) -> int:
-    return segment.zeros_from if isinstance(segment, Padded) else len(segment)
+    return used_bytes(segment) <= TAIL_BYTES

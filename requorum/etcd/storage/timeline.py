@@ -66,8 +66,7 @@ class Timeline:
     base_revision: int
     """The revision of the base; 1 without a base."""
     indexes: Sequence[int] = field(repr=False)
-    """Like `terms`, this begins at `base_revision`."""
-    terms: Sequence[int] = field(repr=False)
+    """This begins at `base_revision`."""
     key_counts: Sequence[int] = field(repr=False)
     deletions: tuple[Deletion, ...] = field(repr=False)
     terminations: tuple[Termination, ...] = field(repr=False)
@@ -81,18 +80,11 @@ class Timeline:
 
     def index_at(self, revision: int) -> int:
         """Return the index of the last entry at a revision. It is 0 in the base's past, where it is unknown."""
-        return self._of_entry(self.indexes, revision)
-
-    def term_at(self, revision: int) -> int:
-        """Return the term of that entry; 0 if it is unknown."""
-        return self._of_entry(self.terms, revision)
+        at = self._position(revision) - self._position(self.base_revision)
+        return self.indexes[at] if at >= 0 else 0
 
     def keys_at(self, revision: int) -> int:
         return self.key_counts[self._position(revision)]
-
-    def _of_entry(self, values: Sequence[int], revision: int) -> int:
-        at = self._position(revision) - self._position(self.base_revision)
-        return values[at] if at >= 0 else 0
 
     def _position(self, revision: int) -> int:
         if revision not in self:
@@ -120,19 +112,18 @@ def read_timeline(
     store = _Recorder(empty.revision, empty.compacted, _PackedKeys(), alarms=empty.alarms, wants_value=is_compared)
     store.load(image, max(1, empty.compacted) if with_past else empty.revision)
     gate = Gate(store, db.auth if db else None, capabilities(version or NEWEST_REHEARSED), read_users_and_roles(image))
-    indexes, terms = array("Q", [applied]), array("Q", [(db.term or 0) if db else 0])
+    indexes = array("Q", [applied])
     with progress.task("Find the revisions in the WAL", total=total, unit="entries") as task:
         revision = store.revision
         for entry in gate.replay(entries, applied):
             if store.revision == revision:
-                indexes[-1], terms[-1] = entry.index, entry.term
+                indexes[-1] = entry.index
             else:
                 revision = store.revision
                 indexes.append(entry.index)
-                terms.append(entry.term)
             task.advance(1)
     events = tuple(store.deletions), tuple(store.terminations)
-    return Timeline(store.first_revision, empty.revision, indexes, terms, store.key_counts, *events)
+    return Timeline(store.first_revision, empty.revision, indexes, store.key_counts, *events)
 
 
 def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], int]:

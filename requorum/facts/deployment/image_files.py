@@ -5,12 +5,12 @@ Nothing is run in a container: etcd's official images have no shell.
 
 from __future__ import annotations
 
+from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.facts.deployment.runtime import BIN_DIRECTORIES
 
 MOUNT_STEM = "/run/requorum-image."
 """Followed by a process ID, the directory on which that process has an image mounted."""
 CONTAINERD_CONFIG = "/etc/containerd/config.toml"
-STORAGE_CONFIG = "/etc/containers/storage.conf"
 KUBELET_FILES = "/var/lib/kubelet/config.yaml /var/lib/kubelet/instance-config.yaml /var/lib/kubelet/kubeadm-flags.env"
 """The files in which kubeadm records the container runtime's socket."""
 
@@ -50,7 +50,7 @@ with_containerd() (
 )
 with_crio() {{  # reads the layers where they are in the store, as crictl cannot mount an image
   local store layer lower= layers
-  store=$(sed -nE 's/^ *graphroot *= *"([^"]+)".*/\1/p' {STORAGE_CONFIG} 2>/dev/null)
+  store=$(sed -nE 's/^ *graphroot *= *"([^"]+)".*/\1/p' {STORAGE_CONF} 2>/dev/null)
   store=${{store:-/var/lib/containers/storage}}
   layer=$(sed 's/{{"id":/\n/g' "$store/overlay-images/images.json" 2>/dev/null | sed -E 's/"names-history":\[[^]]*\]//' |
     grep -F "\"$(full_name "$1")\"" | sed -nE 's/.*"layer":"([0-9a-f]+)".*/\1/p' | head -n 1)

@@ -42,9 +42,9 @@ class BumpCheck:
         self.old_data = f"{self._facts.conf.data_dir}/{aside_directory(aside_id(cluster.recovery))}"
         """The directory to which the data from before the bump is moved."""
 
-    def stage_copy(self, force: Force | None = None) -> list[Change]:
+    def stage_copy(self) -> list[Change]:
         """Return the changes that bump a copy of the stopped survivor's data."""
-        return stage(self._facts, self._cluster.recovery, self.record, force, forced_copy_path(self._cluster))
+        return stage(self._facts, self._cluster.recovery, self.record, report=forced_copy_path(self._cluster))
 
     def begin_forced_copy(self) -> bool:
         """Begin the work of `stage_forced_copy` in the background if that is worthwhile, and return whether it is."""

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import count
 from typing import Any, NamedTuple
 
 from requorum import invocation
@@ -14,13 +12,15 @@ from requorum.backups.database_file import Database
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.usage import Consumer
+from requorum.invocation import as_argument
 from requorum.parsing.urls import without_credentials
-from requorum.parsing.utf8 import printable
+from requorum.parsing.utf8 import escape, printable
 from requorum.request import identity_arguments
+from requorum.salvage.advice import find_unused_output
 from requorum.salvage.inputs import describe_unopened
 from requorum.salvage.inspection.comparison import Comparison
 from requorum.salvage.inspection.member import Inspection
-from requorum.salvage.inspection.space import align, escape_key, list_keys, list_prefixes
+from requorum.salvage.inspection.space import align, list_keys, list_prefixes
 
 Row = tuple[str, str | list[str]]
 """A label, with prose or with lines that are not wrapped."""
@@ -89,7 +89,7 @@ def advise(
         paths = dict.fromkeys(one.source.given for one in inputs)
         keys = identity_arguments(identities)
         return invocation.subcommand(
-            invocation.join(["salvage", *map(_argument, paths), *more, *keys, "-o", _unused_name()])
+            invocation.join(["salvage", *map(as_argument, paths), *more, *keys, "-o", str(find_unused_output())])
         )
 
     if comparison.needs_choice:
@@ -117,7 +117,7 @@ def advise(
         )
         return text, [salvage()]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
-        command = ["etcdutl", "snapshot", "restore", _argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
+        command = ["etcdutl", "snapshot", "restore", as_argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
         usage = inputs[0].database.usage
         if usage and any(prefix.text.startswith(KUBERNETES_PREFIXES) for prefix in usage.largest):
             command += ["--bump-revision", str(MARGIN), "--mark-compacted"]  # or its clients keep stale caches
@@ -191,7 +191,7 @@ def as_json(one: Inspection) -> dict[str, Any]:
         "keys": usage and usage.keys,
         "database_bytes": one.database.size,
         "prefixes": [
-            {"prefix": escape_key(prefix.text), "keys": prefix.keys, "bytes": prefix.size}
+            {"prefix": escape(prefix.text), "keys": prefix.keys, "bytes": prefix.size}
             for prefix in (usage.largest if usage else ())
         ],
         "space": _space_as_json(one.database),
@@ -214,11 +214,11 @@ def _space_as_json(database: Database) -> dict[str, Any] | None:
         "free_bytes": database.space.free,
         "compacted_bytes": database.usage.size,
         "largest_keys": [
-            {"key": escape_key(key.text), "is_deleted": not key.live_keys, **_figures_of(key)}
+            {"key": escape(key.text), "is_deleted": not key.live_keys, **_figures_of(key)}
             for key in database.usage.largest_keys
         ],
         "largest_prefixes": [
-            {"prefix": escape_key(prefix.text), "keys": prefix.live_keys, **_figures_of(prefix)}
+            {"prefix": escape(prefix.text), "keys": prefix.live_keys, **_figures_of(prefix)}
             for prefix in database.usage.largest_prefixes
         ],
     }
@@ -301,15 +301,6 @@ def _alarms(one: Inspection) -> list[str]:
 
 def _labels(inputs: Sequence[Inspection]) -> str:
     return ", ".join(one.source.label for one in inputs)
-
-
-def _unused_name() -> str:
-    names = (f"salvaged-{number}.db" if number > 1 else "salvaged.db" for number in count(1))
-    return next(name for name in names if not os.path.lexists(name))
-
-
-def _argument(path: object) -> str:
-    return f"./{path}" if str(path).startswith("-") else str(path)
 
 
 def _hex(identifier: int) -> str:

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 from requorum.audit.text import plural, size
 from requorum.etcd.storage.usage import Consumer, Usage
-from requorum.parsing.utf8 import printable
+from requorum.parsing.utf8 import escape
 
 
 def list_keys(keys: Sequence[Consumer]) -> list[str]:
     """Return a line for each key, with its size and its number of revisions."""
     rows = []
     for key in keys:
-        name = escape_key(key.text)
+        name = escape(key.text)
         if not key.live_keys:
             name += " (deleted)"
         rows.append((size(key.size), plural(key.revisions, "revision", grouped=True), name))
@@ -26,7 +26,7 @@ def list_prefixes(prefixes: Sequence[Consumer]) -> list[str]:
     for prefix in prefixes:
         revisions = plural(prefix.revisions, "revision", grouped=True)
         keys = plural(prefix.live_keys, "key", grouped=True)
-        rows.append((size(prefix.size), revisions, keys, escape_key(prefix.text)))
+        rows.append((size(prefix.size), revisions, keys, escape(prefix.text)))
     return align(rows)
 
 
@@ -45,8 +45,3 @@ def align(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return the lines of a table."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return ["  ".join([*map(str.ljust, row[:-1], widths), row[-1]]) for row in rows]
-
-
-def escape_key(key: bytes) -> str:
-    """Return a key as text that cannot control a terminal."""
-    return printable(key.replace(b"\\", b"\\\\").decode(errors="backslashreplace"))

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 
-from requorum.salvage.reading.etcdctl_output import escape
+from requorum.parsing.utf8 import escape
 from requorum.salvage.reading.pairing import Side, compare
 
 KINDS = {"-": "removed", "~": "changed", "+": "added"}

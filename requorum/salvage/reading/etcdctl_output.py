@@ -7,14 +7,8 @@ from base64 import b64encode
 from collections.abc import Iterable, Iterator
 
 from requorum.backups.key_store import KeyValue
-from requorum.parsing.utf8 import printable
+from requorum.parsing.utf8 import escape
 from requorum.salvage.reading.selection import Selection
-
-
-def escape(data: bytes) -> str:
-    """Return bytes as text without control characters. Backslashes are doubled, so that the text is unambiguous."""
-    text = data.replace(b"\\", b"\\\\").decode(errors="backslashreplace")
-    return text if text.isprintable() else printable(text)
 
 
 def for_terminal(value: bytes, encoding: str) -> bytes:

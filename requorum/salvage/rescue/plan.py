@@ -44,13 +44,15 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
     placed = list(_place(outlines, history, losses))
     state = ClusterState(trees, [outline for outline, _, _ in placed], etcd)
     replay = Replay(history, state, etcd)
-    index, term, is_linked = state.applied, state.tree.root.number(b"term"), False
+    index = state.applied
+    is_linked = False
     for outline, anchors, known in placed:
         stretch = outline.stretch
         state.skip_entries(stretch.first - 1)
         replay.run(outline, anchors, known)
         if stretch.last >= state.applied:
-            index, term, is_linked = stretch.last, stretch.term_at(stretch.last), stretch.first <= state.applied + 1
+            index = stretch.last
+            is_linked = stretch.first <= state.applied + 1
     if placed and (placed[-1][0].stretch.last < state.applied or replay.estimate.highest < history.newest):
         state.skip_entries(index)
         is_linked = False
@@ -73,7 +75,6 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         revision=outcome.revision,
         highest_revision=outcome.revision + replay.estimate.max_error + unread,
         last_index=index,
-        last_term=term,
         from_pages=outcome.from_pages,
         from_wal=outcome.from_wal,
         uncertain=uncertain,

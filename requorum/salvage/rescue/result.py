@@ -36,7 +36,6 @@ class Rescue:
     highest_revision: int
     """The highest revision that the files allow clients to have seen."""
     last_index: int
-    last_term: int
     from_pages: int
     from_wal: int
     uncertain: int

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from requorum.audit.decoding import decode
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
+from requorum.statefulset.facts.annotations import Stored
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume
@@ -17,7 +18,7 @@ LINEAGE = "requorum/lineage"
 
 
 @dataclass(frozen=True)
-class Lineage:
+class Lineage(Stored):
     """The content of the annotation. The field names are a stored format."""
 
     cluster_id: str = ""
@@ -40,9 +41,6 @@ class Lineage:
     def replaced_by(self, cluster_id: str) -> Mapping[str, str]:
         """Return the predecessors of a cluster. One that emptied pods have bootstrapped since has none."""
         return self.predecessors if cluster_id == self.cluster_id else {}
-
-    def text(self) -> str:
-        return json.dumps(asdict(self), separators=(",", ":"))
 
 
 def list_old_ids(survey: Survey, volumes: Mapping[str, Volume]) -> tuple[str, ...]:

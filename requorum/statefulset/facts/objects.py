@@ -195,7 +195,6 @@ class Storage:
     """The mount that contains one of etcd's directories."""
 
     path: str = ""
-    volume: str = ""
     claim: str = ""
     """Empty if the directory is not on a claim."""
 
@@ -335,5 +334,5 @@ class Workload(KubernetesObject):
         for mount in mounts:
             if PurePosixPath(directory).is_relative_to(mount["mountPath"]):
                 source = self.volumes(name).get(mount["name"], {}).get("persistentVolumeClaim", {})
-                return Storage(mount["mountPath"].rstrip("/"), mount["name"], source.get("claimName", ""))
+                return Storage(mount["mountPath"].rstrip("/"), source.get("claimName", ""))
         return Storage()

@@ -12,7 +12,7 @@ from requorum.etcd.config.model import FORCE_FLAG, Setting
 from requorum.etcd.config.observation import Observation
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import LOCAL_PEER_URL, PEER_URLS, parse_initial_cluster, parse_quota, split_urls
-from requorum.parsing.urls import host_of
+from requorum.parsing.urls import THIS_MACHINE, host_of
 
 Json = dict[str, Any]
 """A Kubernetes object, or a part of one."""
@@ -33,7 +33,6 @@ DEFAULTS = {
 """The settings that Requorum uses, as they are if nothing sets them."""
 BITNAMI_VOLUME = "/bitnami/etcd"
 _ANY_ADDRESS = ("0.0.0.0", "::")
-_LOOPBACK = ("localhost", "127.0.0.1", "::1")
 _LISTEN_URL = re.compile(r"(https?)://\[?(.*?)\]?:(\d+)")
 _UNRESOLVED = re.compile(r"\$(?!POD_IP)\??")
 
@@ -112,7 +111,7 @@ class Settings(Observation):
     def peer_host(self) -> str:
         """The name under which other pods reach this one; empty if it has none."""
         for host in map(host_of, self.peer_urls):
-            if host not in ("", *_ANY_ADDRESS, *_LOOPBACK):
+            if host not in ("", *_ANY_ADDRESS, *THIS_MACHINE):
                 return host
         return ""
 
@@ -130,7 +129,7 @@ class Settings(Observation):
 
         def rank(listener: tuple[str, ...]) -> tuple[bool, bool]:
             scheme, address, _ = listener
-            is_out_of_reach = address in _LOOPBACK if host else _is_unresolved(address)
+            is_out_of_reach = address in THIS_MACHINE if host else _is_unresolved(address)
             return is_out_of_reach, self.prefers_tls and scheme != "https"
 
         scheme, address, port = min(self._listeners, key=rank, default=("http", "localhost", "2379"))

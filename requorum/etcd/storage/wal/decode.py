@@ -135,3 +135,8 @@ def _varint(buffer: bytes, at: int) -> tuple[int, int]:
             return (value | byte << shift) & 0xFFFFFFFF_FFFFFFFF, at
         value |= (byte & 0x7F) << shift
     raise IndexError
+
+
+def used_bytes(content: Content) -> int:
+    """Return the offset from which a segment is known to contain only zeros; its length if none is known."""
+    return content.zeros_from if isinstance(content, Padded) else len(content)

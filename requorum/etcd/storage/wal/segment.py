@@ -18,7 +18,7 @@ import google_crc32c
 
 from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.protobuf import NUMBER, as_varint, encode
-from requorum.etcd.storage.wal.decode import Content, Padded, read_entry, read_record, release
+from requorum.etcd.storage.wal.decode import Content, read_entry, read_record, release, used_bytes
 
 ENTRY, STATE, CRC = 2, 3, 4
 """Record types. A CRC record starts a segment's chain of checksums."""
@@ -194,7 +194,7 @@ def surviving_records(content: Content, *, newest: bool) -> Generator[Record, No
 
 def _next_frame(content: Content, after: int) -> int:
     """Return the offset of the next thing that looks like an entry or a hard state; 0 if there is none."""
-    later = _ENTRY_OR_STATE.finditer(content, after + 16, _zeros_from(content))
+    later = _ENTRY_OR_STATE.finditer(content, after + 16, used_bytes(content))
     return next((found.start() - 8 for found in later if not found.start() % 8), 0)
 
 
@@ -259,14 +259,10 @@ def _batches(content: Content, at: int = 0, limit: int = 0) -> Iterator[tuple[li
     yield found, _Stop(at, f"{size - at} bytes where a frame of 8 begins", torn=True) if at < size else None
 
 
-def _zeros_from(content: Content) -> int:
-    return content.zeros_from if isinstance(content, Padded) else len(content)
-
-
 def _has_only_zeros(content: Content, start: int) -> bool:
     """Return whether only zeros follow an offset. Reads in chunks, because a segment can have 64 MB of them."""
     zeros = bytes(1 << 16)
-    for at in range(start, _zeros_from(content), len(zeros)):
+    for at in range(start, used_bytes(content), len(zeros)):
         found = content[at : at + len(zeros)]
         if found != zeros and found.strip(b"\0"):
             return False
@@ -299,7 +295,7 @@ def _find_later_writes(content: Content, at: int) -> int:
     can therefore only tear a record that is not followed by such a hard state and then another entry. Later records
     count only if their chain of checksums is intact.
     """
-    for found in _ENTRY_OR_STATE.finditer(content, at + 16, _zeros_from(content)):
+    for found in _ENTRY_OR_STATE.finditer(content, at + 16, used_bytes(content)):
         begin = found.start() - 8
         if begin % 8:
             continue
