@@ -25,7 +25,7 @@ from requorum.diagnosis.wording import as_sentence, command, lines, read_only_ad
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.observed import launcher_of
-from requorum.etcd.config.values import is_true
+from requorum.etcd.config.values import PEER_URLS, is_true
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.facts.bump import has_bump_copy
 from requorum.facts.host import HostFacts
@@ -44,7 +44,6 @@ SANDBOX_BYTES = 128 << 20
 LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
 """The alternative for a host that cannot join and so blocks the hosts after it."""
 
-_PEER_URLS = "initial-advertise-peer-urls"
 _MAX_LISTED = 3
 _WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+found).*")
 """Names to expect in an emptied WAL directory, from etcd, Requorum or an operator who renamed its files."""
@@ -220,7 +219,7 @@ def _check_settings(facts: HostFacts) -> list[Problem]:
         summary = f"etcd writes its WAL to another directory than its settings specify: {conf.wal_dir}."
         remedy = f"Set {conf.locate('wal-dir')} to the directory that contains the WAL. Do not restart etcd."
         problems.append(Problem("wal-dir-mismatch", facts.name, summary, remedy))
-    known = {"data-dir": conf.data_dir, _PEER_URLS: conf.peer_urls, "advertise-client-urls": conf.client_urls}
+    known = {"data-dir": conf.data_dir, PEER_URLS: conf.peer_urls, "advertise-client-urls": conf.client_urls}
     problems += [_setting_missing(facts, setting) for setting, value in known.items() if not value]
     try:
         editable_paths(conf)
@@ -238,9 +237,9 @@ def _setting_missing(facts: HostFacts, setting: str, consequence: str = "") -> P
 def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     """Return a problem for each of the two hosts that advertises etcd's default peer URL, which is on localhost."""
     return [
-        _setting_missing(facts, _PEER_URLS, f" No other host can reach its default, {facts.conf.peer_urls[0]}.")
+        _setting_missing(facts, PEER_URLS, f" No other host can reach its default, {facts.conf.peer_urls[0]}.")
         for facts in (joiner, survivor)
-        if facts.conf.peer_urls and not facts.conf.get(_PEER_URLS)
+        if facts.conf.peer_urls and not facts.conf.get(PEER_URLS)
     ]
 
 

@@ -14,11 +14,17 @@ from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
-from requorum.diagnosis.lineage import can_follow
+from requorum.diagnosis.keep_stopped import emptied_voter_problems
+from requorum.diagnosis.lineage import can_follow, removed_by
 from requorum.diagnosis.loss import Loss
 from requorum.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
 from requorum.diagnosis.preflight.space import check_not_full
-from requorum.diagnosis.preflight.start_failures import check_certificates, down_reasons, in_start_order
+from requorum.diagnosis.preflight.start_failures import (
+    check_certificates,
+    down_reasons,
+    in_start_order,
+    lacks_usable_data,
+)
 from requorum.diagnosis.preflight.stopped import (
     check_running,
     check_startable,
@@ -40,9 +46,9 @@ from requorum.diagnosis.unreachable import (
     unreachable_member_problem,
 )
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
-from requorum.diagnosis.verdict.moves import without_moved
+from requorum.diagnosis.verdict.moves import cannot_listen, without_moved
 from requorum.diagnosis.verdict.names import Verdict
-from requorum.diagnosis.verdict.result import ChosenForce
+from requorum.diagnosis.verdict.result import ChosenForce, Diagnosis, in_order
 from requorum.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
@@ -56,36 +62,12 @@ NO_LOSS = Loss(why_none="The members that keep their data are a majority, so the
 
 
 @dataclass(frozen=True)
-class Restart:
-    """How a cluster regains its quorum without a forced start. The fields are those of `Diagnosis` and `RestartPlan`."""
-
-    survivor: str
-    members: set[str]
-    to_start: tuple[str, ...]
-    others: set[str]
-    joiners: set[str]
-    removals: tuple[Member, ...]
-    problems: list[Problem]
-    ahead: tuple[str, ...]
-    loss: Loss
-
-
-@dataclass(frozen=True)
 class RestartPlan:
     ahead: tuple[str, ...] = ()
     """The hosts that are replaced although they have committed more than any member of the restarted cluster has."""
 
 
-@dataclass(frozen=True)
-class _MemberChanges:
-    """What becomes of the hosts and members that are not part of the restarted quorum. See `Restart`."""
-
-    others: set[str]
-    joiners: set[str]
-    removals: tuple[Member, ...]
-
-
-def plan_restart(outage: Outage) -> Restart | None:
+def plan_restart(outage: Outage, proof: tuple[str, ...]) -> Diagnosis | None:
     """Return how to restart the cluster; None if this run has no start left that could help. See `check_forceable`."""
     hosts = outage.hosts
     # An emptied voter that has rejoined was not fenced first, as the invariant requires. A confirmed force is resumed.
@@ -96,27 +78,31 @@ def plan_restart(outage: Outage) -> Restart | None:
     kept = _find_startable(outage)
     keeping = {facts.name for facts in kept.values()}
     members = keeping & without_moved(outage).intact
-    in_order = in_start_order(facts for facts in hosts.current if facts.name in members)
-    stopped = list(filter(is_to_start, in_order))
-    if not stopped or len(members) < outage.quorum or _is_overruled_by_survivor(outage, in_order):
+    ordered = in_start_order(facts for facts in hosts.current if facts.name in members)
+    stopped = list(filter(is_to_start, ordered))
+    if not stopped or len(members) < outage.quorum or _is_overruled_by_survivor(outage, ordered):
         return None
 
     ahead = _find_later_commits(hosts, keeping)
-    changes = _plan_member_changes(outage, kept, members, ahead)
-    problems = _check_members(outage, in_order, stopped)
-    problems += _check_unreachable_voters(outage, changes)
-    problems += _check_later_commits(hosts, ahead)
-    return Restart(
-        survivor=_choose_survivor(hosts, in_order),
-        members=members,
+    diagnosis = replace(
+        _assign_roles(outage, kept, ordered, ahead),
+        proof=(*proof, f"{_describe_majority(members)} Do not force a new cluster."),
+        survivor=_choose_survivor(hosts, ordered),
         to_start=tuple(facts.name for facts in stopped),
-        others=changes.others,
-        joiners=changes.joiners,
-        removals=changes.removals,
-        problems=problems,
-        ahead=tuple(ahead),
-        loss=_describe_loss(ahead, in_order, outage.quorum),
+        possible_loss=_describe_loss(ahead, ordered, outage.quorum),
+        plans=(RestartPlan(tuple(ahead)),),
     )
+    problems = cannot_listen(without_moved(outage))
+    problems += _check_members(outage, ordered, stopped)
+    problems += _check_unreachable_voters(outage, diagnosis)
+    problems += [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
+    # Once the operator has removed an obstacle, etcd may start by itself.
+    return diagnosis.refused([*emptied_voter_not_stopped(outage), *problems]) if problems else diagnosis
+
+
+def _describe_majority(members: Collection[object]) -> str:
+    have = "1 member has its data" if len(members) == 1 else f"{len(members)} members have their data"
+    return f"{have}, which is enough for a quorum."
 
 
 def _is_overruled_by_survivor(outage: Outage, members: list[HostFacts]) -> bool:
@@ -131,9 +117,9 @@ def _is_overruled_by_survivor(outage: Outage, members: list[HostFacts]) -> bool:
     return len(not_failed) < outage.quorum
 
 
-def _plan_member_changes(
-    outage: Outage, kept: Mapping[int, HostFacts], members: set[str], ahead: Collection[str]
-) -> _MemberChanges:
+def _assign_roles(
+    outage: Outage, kept: Mapping[int, HostFacts], members: list[HostFacts], ahead: Collection[str]
+) -> Diagnosis:
     """Remove the members that do not keep their data, and let the reached hosts outside the quorum join."""
     hosts = outage.hosts
     listed = MemberList(0, tuple(outage.newest.members))
@@ -148,11 +134,22 @@ def _plan_member_changes(
     for voter in outage.having(MemberState.UNKNOWN):
         staying_ids.add(voter.member.id)
 
+    inventory = hosts.inventory
+    names = {facts.name for facts in members}
     others = {facts.name for facts in hosts.reached} - keeping
-    joining_as_new = {name for name in others if may_join(hosts.inventory, name)}
-    joining_with_data = keeping - members
-    removals = tuple(member for member in listed.members if member.id not in staying_ids)
-    return _MemberChanges(others, joining_as_new | joining_with_data, removals)
+    joiners = {name for name in others if may_join(inventory, name)} | (keeping - names)
+    return Diagnosis(
+        Verdict.RESTARTABLE,
+        proof=(),
+        members=in_order(inventory, names),
+        others=in_order(inventory, others),
+        joiners=in_order(inventory, joiners),
+        missing=in_order(inventory, set(inventory.host_names) - names - joiners),
+        removals=tuple(member for member in listed.members if member.id not in staying_ids),
+        stale_members=tuple(facts.name for facts in hosts.kept if facts.name in others and removed_by(facts, members)),
+        unstarted=outage.hostless,
+        down=True,
+    )
 
 
 def _check_members(outage: Outage, members: list[HostFacts], stopped: list[HostFacts]) -> list[Problem]:
@@ -171,32 +168,33 @@ def _check_members(outage: Outage, members: list[HostFacts], stopped: list[HostF
     return problems
 
 
-def _check_unreachable_voters(outage: Outage, changes: _MemberChanges) -> list[Problem]:
+def _check_unreachable_voters(outage: Outage, roles: Diagnosis) -> list[Problem]:
     """Ask for a decision about the unreachable voters, unless their hosts are down and the run only starts members."""
     unknown = outage.having(MemberState.UNKNOWN)
-    if not changes.removals and not changes.joiners and _are_down(unknown, outage.survey):
+    if not roles.removals and not roles.joiners and _are_down(unknown, outage.survey):
         return []
     return [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
 
 
-def _check_later_commits(hosts: Hosts, ahead: Mapping[str, str]) -> list[Problem]:
-    """Ask before a host is replaced that may have the only copy of committed writes."""
-    return [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
-
-
-def _choose_survivor(hosts: Hosts, in_order: list[HostFacts]) -> str:
+def _choose_survivor(hosts: Hosts, ordered: list[HostFacts]) -> str:
     """Return the survivor of an unfinished recovery, or else the named one, or else the first in the start order.
 
     This chooses no data. All of these members keep theirs, and Raft elects the leader.
     """
     named = hosts.inventory.etcd.survivor
-    survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == named))
+    survivor = max(ordered, key=lambda facts: (bool(facts.own_marker), facts.name == named))
     return survivor.name
 
 
 def _describe_loss(ahead: Mapping[str, str], members: list[HostFacts], quorum: int) -> Loss:
     gaps = [f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()]
     return Loss(lines(*gaps, _describe_copies(members, quorum))) or NO_LOSS
+
+
+def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
+    """Ask that voters without data be kept stopped. This accompanies other refusals, and never refuses by itself."""
+    discarded = outage.hosts.discarded
+    return emptied_voter_problems(f for f in outage.emptied if f.name in discarded or lacks_usable_data(f))
 
 
 def check_forceable(outage: Outage) -> list[Problem]:
@@ -210,8 +208,7 @@ def check_forceable(outage: Outage) -> list[Problem]:
     causes = check_running(intact, hosts.not_stale)
     if _is_force_confirmed(outage):
         return causes
-    have = "1 member has its data" if len(intact) == 1 else f"{len(intact)} members have their data"
-    summary = lines(f"{have}, which is enough for a quorum.", *(f"{f.name}: {describe_failure(f)}" for f in intact))
+    summary = lines(_describe_majority(intact), *(f"{f.name}: {describe_failure(f)}" for f in intact))
     can_form_quorum = _can_form_quorum(outage)
     if hosts.rejoined or (can_form_quorum and any(is_stopped(f) and not f.may_start for f in startable)):
         causes += [problem for facts in startable for problem in check_startable(facts)]

@@ -28,7 +28,6 @@ from requorum.diagnosis.preflight.start_failures import (
     check_certificates,
     describe_unusable_data,
     hosts_with_alarm,
-    lacks_usable_data,
 )
 from requorum.diagnosis.preflight.stopped import check_running, is_stopped, is_to_start
 from requorum.diagnosis.survivor import ask_for_salvage
@@ -421,12 +420,6 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
 
 
 # Rules for a cluster without quorum: is a forced start needed, and has all data been seen?
-
-
-def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
-    """Ask that voters without data be kept stopped. This accompanies other refusals, and never refuses by itself."""
-    discarded = outage.hosts.discarded
-    return emptied_voter_problems(f for f in outage.emptied if f.name in discarded or lacks_usable_data(f))
 
 
 def damaged_data(outage: Outage) -> list[Problem]:

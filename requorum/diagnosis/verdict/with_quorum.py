@@ -35,9 +35,8 @@ def judge(hosts: Hosts) -> Diagnosis:
     failed_voters = [one for one in quorum.failed if not one.member.is_learner and one.member.client_urls]
     is_resuming = quorum.has_marker and not roles.removals and not problems
     if failed_voters and not is_resuming:
-        down = [
-            one for one in failed_voters if one.facts not in hosts.kept or not (one.facts and one.facts.api.is_healthy)
-        ]
+        serving = [facts for facts in hosts.kept if facts.api.is_healthy]
+        down = [one for one in failed_voters if one.facts not in serving]
         unseen = [one for one in down if shows_signs_of_life(one.host, one.member, hosts.survey)]
         proof += tuple(evidence.describe_failed_voter(one, is_unseen=one in unseen) for one in down)
         proof += evidence.describe_unserved_quorum(hosts)

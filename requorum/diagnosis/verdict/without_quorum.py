@@ -8,7 +8,6 @@ from requorum.audit.text import plural
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
-from requorum.diagnosis.lineage import removed_by
 from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Unread
 from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.survivor import Candidate, choose_survivor
@@ -16,7 +15,7 @@ from requorum.diagnosis.unreachable import reached_hosts
 from requorum.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
 from requorum.diagnosis.verdict.names import Verdict
-from requorum.diagnosis.verdict.result import ChosenForce, Diagnosis, in_order, roles_alone, unproven
+from requorum.diagnosis.verdict.result import ChosenForce, Diagnosis, roles_alone, unproven
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.diagnosis.wording import Routine, acceptance, lines, member_name
 from requorum.facts.host import HostFacts
@@ -62,16 +61,13 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         if f.processes and not f.hung_process and (not f.forced or (f.data and len(f.data.members) > 1 and f.forced_by))
     ]
     settling = len(voting) >= outage.quorum
-    if (plan := restart.plan_restart(outage)) is not None:
-        found = replace(_roles_in_restart(outage.hosts, plan, proof), settling=settling, unstarted=outage.hostless)
-        problems = [*moves.cannot_listen(moves.without_moved(outage)), *plan.problems]
-        # Once the operator has removed an obstacle, etcd may start by itself.
-        return found.refused([*rules.emptied_voter_not_stopped(outage), *problems]) if problems else found
+    if planned := restart.plan_restart(outage, proof):
+        return replace(planned, settling=settling)
     if not (problems := [*moves.cannot_listen(moves.without_moved(outage)), *restart.check_forceable(outage)]):
         found = replace(_diagnose_force(outage), settling=settling)
         return _as_chosen(found, restart.find_chosen_force(outage))
     if not all(problem.decisions for problem in problems):
-        problems = [*rules.emptied_voter_not_stopped(outage), *rules.damaged_data(outage), *problems]
+        problems = [*restart.emptied_voter_not_stopped(outage), *rules.damaged_data(outage), *problems]
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
@@ -125,7 +121,7 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
                 "Data that is unreadable, misplaced or on an unreachable host may hold the only copy of recent writes."
             )
         # A member that the operator now brings up or repairs must not meet an emptied voter.
-        problems = [*rules.emptied_voter_not_stopped(outage), *problems]
+        problems = [*restart.emptied_voter_not_stopped(outage), *problems]
         return unproven((*proof, f"Refusing to force a new cluster. {reason}"), problems)
     if outage.half_forced and len(outage.voters) == 1:  # the forced start had already removed the others
         proof += (f"The forced start of {outage.newest.name} elected no leader, so it has to be repeated.",)
@@ -171,25 +167,3 @@ def _forcing_recovery(facts: HostFacts, hosts: Hosts) -> str:
     if facts.own_marker is not None and facts.own_marker.forces:
         return facts.own_marker.recovery
     return facts.forced_by.recovery if facts.forced_by is not None and facts.name in hosts.removed_by.values() else ""
-
-
-def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...]) -> Diagnosis:
-    """Return a diagnosis in which the members with data form their quorum again, and the others are then replaced."""
-    inventory, count = hosts.inventory, len(plan.members)
-    members = [facts for facts in hosts.reached if facts.name in plan.members]
-    have = "1 member has its data" if count == 1 else f"{count} members have their data"
-    return Diagnosis(
-        verdict=Verdict.RESTARTABLE,
-        proof=(*proof, f"{have}, which is enough for a quorum. Do not force a new cluster."),
-        survivor=plan.survivor,
-        possible_loss=plan.loss,
-        plans=(restart.RestartPlan(plan.ahead),),
-        members=in_order(inventory, plan.members),
-        to_start=plan.to_start,
-        others=in_order(inventory, plan.others),
-        joiners=in_order(inventory, plan.joiners),
-        missing=in_order(inventory, set(inventory.host_names) - plan.members - plan.joiners),
-        removals=plan.removals,
-        stale_members=tuple(f.name for f in hosts.kept if f.name in plan.others and removed_by(f, members)),
-        down=True,
-    )
