@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
@@ -10,7 +11,7 @@ from typing import Any, cast
 from requorum.bundle import shell_script
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
-from requorum.etcd.config.values import FALSE_SPELLINGS
+from requorum.etcd.config.values import FALSE_SPELLINGS, FORCE_MENTIONED, FORCE_TURNED_OFF
 from requorum.facts import marker
 from requorum.facts.containers import compose_state, mounts
 from requorum.facts.containers import pod as pod_facts
@@ -69,6 +70,7 @@ text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LI
 echo "Runtime=$kind $unit"
 [ -z "$etcd_image" ] || printf '%s\\n' "Image=$etcd_image" "Container=$etcd_container"
 [ -z "$etcd_forced_in" ] || echo "Forces=$etcd_forced_in"
+force_turned_off={shlex.quote(FORCE_TURNED_OFF)} force_mentioned={shlex.quote(FORCE_MENTIONED)}
 """
     + r"""
 inspect_files() {  # prints which files force a new cluster or select a YAML configuration
@@ -77,8 +79,8 @@ inspect_files() {  # prints which files force a new cluster or select a YAML con
     [[ -f $file && " $ours " != *" $file "* && $file != /run/requorum-force.d/* ]] || continue
     ! [ "$file" -ef "$etcd_forced_in" ] || continue
     [[ $file != */systemd/generator/* || $etcd_config_files != *.container* ]] || continue  # Quadlet's source counts
-    words=$(text "$file" | grep -vE '^[[:space:]]*([#;]|$)' | sed -E "s/force[-_]new[-_]cluster=[\"']?(0|f|false)\b//Ig")
-    grep -qiE "force[-_]new[-_]cluster[\"']?(=[\"']?[^\"']|[^=]|\$)" <<< "$words" && echo "Forces=$file"
+    words=$(text "$file" | grep -vE '^[[:space:]]*([#;]|$)' | sed -E "s/$force_turned_off//Ig")
+    grep -qiE "$force_mentioned" <<< "$words" && echo "Forces=$file"
     grep -qE -- "--?config-file|ETCD_CONFIG_FILE=[\"']?[^\"' ]" <<< "$words" && echo "ConfigFile=$file"
   done
 }

@@ -11,13 +11,19 @@ from functools import lru_cache
 
 from requorum.etcd.config import bitnami, traced
 from requorum.etcd.config.command import Command, Files, build_command
-from requorum.etcd.config.model import FORCE_FLAG, ConfigError, MissingFileError, variable_of
+from requorum.etcd.config.model import FORCE_FLAG, ConfigError, MissingFileError
 from requorum.etcd.config.observation import Observation, agree, read_command
 from requorum.etcd.config.resolve import etcd_commands
 from requorum.etcd.config.shell import SHELLS
 from requorum.etcd.config.start_log import LoggedStart
 from requorum.etcd.config.traced import UNKNOWN
-from requorum.etcd.config.values import LOCAL_PEER_URL, default_data_dir, expand_in_pod, is_off
+from requorum.etcd.config.values import (
+    FORCE_MENTIONED,
+    FORCE_TURNED_OFF,
+    LOCAL_PEER_URL,
+    default_data_dir,
+    expand_in_pod,
+)
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 from requorum.statefulset.facts.observations import PodObservation, Source
 from requorum.statefulset.facts.settings import (
@@ -31,8 +37,7 @@ from requorum.statefulset.facts.settings import (
 )
 
 _ANY_REFERENCE = re.compile(r"\$[({]?([A-Za-z_]\w*)")
-_COMMENT = re.compile("#.*")
-_FORCE_SETTING = re.compile(rf"""(?:-{FORCE_FLAG}(?![\w-])|\b{variable_of(FORCE_FLAG)}(?==))(=["']?([\w$]*))?""")
+_COMMENT = re.compile(r"(?<!\S)#.*")
 _ADDRESS = "\1"
 """Stands for the pod's address while a script is followed. A dollar sign would be expanded there."""
 _OF_OTHER_PROGRAMS = re.compile("ETCD_DISASTER_RECOVERY|ETCDCTL_(?!USER|PASSWORD).+")
@@ -88,6 +93,9 @@ def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | Non
         values = _agree([_read_start(start, files, is_whole=not has_hidden_variables) for start in starts])
     else:
         values = _read_opaque(container, words, environment, files, has_hidden_variables=has_hidden_variables)
+    is_followed = bool(starts) and not files.absent
+    if not is_followed and any(map(_may_set_force, words)):
+        values[FORCE_FLAG] = "true"
     for name, value in environment.items():
         if name in variables and _OF_OTHER_PROGRAMS.fullmatch(name):
             values[name.removeprefix("ETCD_").lower().replace("_", "-")] = value.replace(_ADDRESS, POD_IP)
@@ -96,7 +104,7 @@ def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | Non
         parse_settings(values),
         variables=variables,
         inputs=frozenset({*referenced, *files.absent, *files.used}),
-        is_followed=bool(starts) and not files.absent,
+        is_followed=is_followed,
     )
 
 
@@ -176,19 +184,13 @@ def _read_opaque(
         }
         has_file = any("/etcd/conf" in path for path in mounts) or any("ETCD_CFG_" in name for name in environment)
         is_whole = not has_file and not has_hidden_variables
-    flags = list(words)
-    if any(map(_may_set_force, words)):
-        flags.append(f"--{FORCE_FLAG}=true")
-    return _read_start(build_command(["etcd", *flags], environment, UNKNOWN), files, is_whole=is_whole)
+    return _read_start(build_command(["etcd", *words], environment, UNKNOWN), files, is_whole=is_whole)
 
 
 def _may_set_force(script: str) -> bool:
     """Return whether some text names `force-new-cluster` outside a comment, other than to turn it off."""
-    for match in _FORCE_SETTING.finditer(_COMMENT.sub("", script)):
-        assignment, value = match.groups()
-        if not assignment or not is_off(value):
-            return True
-    return False
+    text = re.sub(FORCE_TURNED_OFF, "", _COMMENT.sub("", script), flags=re.IGNORECASE)
+    return any(re.search(FORCE_MENTIONED, line, re.IGNORECASE) for line in text.splitlines())
 
 
 def _read_start(command: Command, files: Files, *, is_whole: bool) -> dict[str, str]:

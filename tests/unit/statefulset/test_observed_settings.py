@@ -142,10 +142,30 @@ def test_a_config_map_that_moves_the_data_directory_is_refused(shell, monkeypatc
         ["sh", "-c", "if [ -e /data/member ]; then exec etcd --force-new-cluster=True; fi; exec etcd"],
         ["sh", "-c", "exec /entrypoint -force-new-cluster=t"],
         ["sh", "-c", "export ETCD_FORCE_NEW_CLUSTER=1; exec /entrypoint"],
+        ["sh", "-c", "exec /entrypoint --name=etcd-${HOSTNAME##*-} --force-new-cluster"],
     ],
 )
 def test_any_forced_start_counts_whatever_the_log_says(command):
     assert logged(workload(command=command, args=[])).settings("etcd-0").is_forced
+
+
+@pytest.mark.parametrize(
+    ("line", "is_forced"),
+    [
+        ("force-new-cluster: true", True),
+        ('{"force-new-cluster": true}', True),
+        ("force-new-cluster: $FORCE", True),
+        ("force-new-cluster: false", False),
+        ('{"force-new-cluster":false}', False),
+        ("# force-new-cluster: true", False),
+    ],
+)
+@pytest.mark.parametrize(
+    "program", ["etcd --config-file=/tmp/e.yaml", "/entrypoint --config-file=/tmp/e.yaml", "/run.sh"]
+)
+def test_a_force_counts_in_a_file_that_the_script_writes(program, line, is_forced):
+    script = f"cat > /tmp/e.yaml <<EOF\n{line}\nEOF\nexec {program}"
+    assert workload(command=["sh", "-c", script], args=[]).settings("etcd-0").is_forced == is_forced
 
 
 @pytest.mark.parametrize("flag", ["--force-new-cluster=0", "--force-new-cluster=F", "# --force-new-cluster"])

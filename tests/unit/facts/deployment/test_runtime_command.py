@@ -360,6 +360,13 @@ def test_force_in_the_configuration_of_systemd_is_reported(host: FakeHost, path:
     assert host.unit.forces == ()
 
 
+@pytest.mark.parametrize(("value", "is_forced"), [("true", True), ("$FORCE", True), ("false", False)])
+def test_force_in_yaml_that_a_unit_writes_is_reported(host: FakeHost, value: str, is_forced: bool) -> None:
+    path = "/etc/systemd/system/etcd.service.d/write.conf"
+    host.put(path, f"[Service]\nExecStartPre=/bin/sh -c 'echo force-new-cluster: {value} >> /etc/etcd/etcd.yaml'\n")
+    assert host.unit.forces == ((path,) if is_forced else ())
+
+
 @pytest.mark.parametrize("spelled", ["EnvironmentFiles", "EnvironmentFile"])
 def test_environment_files_are_read_under_either_property_name(host: FakeHost, spelled: str) -> None:
     """systemd 219 (RHEL 7) prints EnvironmentFiles as `EnvironmentFile`, followed by an empty line."""
