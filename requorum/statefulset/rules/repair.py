@@ -72,9 +72,9 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         return None
     work = Work(
         start=tuple(remedies.start),
-        frees_space=_has_alarm(kept, NOSPACE),
+        frees_space=any(replica.has_alarm(NOSPACE) for replica in kept),
         replacements=(*replacements, *remedies.replacements),
-        disarms_corrupt=_has_alarm(kept, CORRUPT),
+        disarms_corrupt=any(replica.has_alarm(CORRUPT) for replica in kept),
         kept=(*names_of(kept), *remedies.start),
         lost=examined.lost,
         abandoned=tuple(remedies.abandoned),
@@ -164,7 +164,7 @@ def _choose_remedies(
     # If several volumes have other writes, the operator is asked about the newest.
     for name, volume in sorted(examined.volumes.items(), key=lambda item: -item[1].highest_revision):
         replica = survey.replicas[name]
-        reason = _find_reason_to_replace(replica, volume, kept[0], cluster, decisions)
+        fault = find_data_fault(replica, volume, cluster, has_writes=kept[0].revision > 1)
         old_id = f"{volume.member_id:x}"
         begun = _find_begun_replacements(survey, name)
         if name not in examined.lost and any(replacement.discards_writes for replacement in begun):
@@ -183,8 +183,8 @@ def _choose_remedies(
         elif begun:
             # From here on, the volume shows no write that the serving cluster lacks, so no choice is needed.
             remedies.replacements += begun
-        elif reason:
-            remedies.replacements.append(Replacement(name, reason, old_id))
+        elif fault or name in decisions.replace:
+            remedies.replacements.append(Replacement(name, fault or _REQUESTED, old_id))
         elif _can_start_help(survey, replica):
             remedies.start.append(name)
         else:
@@ -200,18 +200,6 @@ def _choose_remedies(
 def _is_chosen_over_cluster(survey: Survey, name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
     is_discarded = any(replacement.discards_writes for replacement in _find_begun_replacements(survey, name))
     return not is_discarded and has_other_writes(name, volume, serving, inspector)
-
-
-def _find_reason_to_replace(
-    replica: Replica, volume: Volume, serving: Replica, cluster: MemberList, decisions: Decisions
-) -> str:
-    """Return the fault of a member's data, or else the operator's request; empty if there is neither."""
-    fault = find_data_fault(replica, volume, cluster, has_writes=serving.revision > 1)
-    if fault:
-        return fault
-    if replica.name in decisions.replace:
-        return _REQUESTED
-    return ""
 
 
 def _find_begun_replacements(survey: Survey, name: str) -> list[Replacement]:
@@ -231,10 +219,6 @@ def _ask_for_survivor(name: str, volume: Volume, serving: Replica, inspector: In
         complete = name
     volumes = {name: volume, serving.name: served}
     return ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)
-
-
-def _has_alarm(replicas: Sequence[Replica], alarm: str) -> bool:
-    return any(replica.has_alarm(alarm) for replica in replicas)
 
 
 def _is_stuck_at_old_quota(survey: Survey, kept: Sequence[Replica], data: Volume) -> bool:
