@@ -21,6 +21,7 @@ from requorum.statefulset.rules.fence import describe_fence
 from tests.unit.statefulset.builders import (
     EMPTY,
     PLAIN,
+    PODS,
     TARGET,
     absent,
     marker,
@@ -167,3 +168,45 @@ def test_a_pod_on_an_unreachable_node_loses_its_labels():
     api.unreachable.add("etcd-2")
     run(api, WithdrawPod("etcd-2", PLAIN))
     assert api.pods["etcd-2"]["metadata"].keys() & {"labels", "deletionTimestamp"} == {"deletionTimestamp"}
+
+
+def test_a_resumed_recovery_ends_without_the_pods_that_it_has_fenced():
+    cluster = fenced(serving(0, listed=(0,)), unreachable(1), unreachable(2))
+    work = work_of(diagnose(replace(cluster, marker=marker())))
+    assert (work.lost, work.fenced, work.replaced) == (TWO.pods, TWO.pods, ())
+    refusal(diagnose(replace(cluster, marker=replace(marker(), recovery="r5"))), "node-unreachable")
+
+
+def test_fenced_pods_that_serve_alone_are_the_old_cluster_even_if_the_new_id_is_unknown():
+    cluster = fenced(absent(0), serving(1), serving(2), fence=replace(TWO, cluster_id=""), scale=3)
+    refusal(diagnose(cluster, {0: EMPTY}), "replay-would-lose-data")
+
+
+def test_fenced_pods_that_have_joined_the_new_cluster_cause_no_rebuild():
+    work = work_of(diagnose(fenced(*map(serving, range(3)), scale=3)))
+    assert (work.rebuild, work.kept, work.fenced, work.moves_fence) == (None, PODS, (), True)
+
+
+def test_the_operator_can_choose_the_fenced_data_at_the_cost_of_the_later_writes():
+    cluster = fenced(absent(0), absent(1), absent(2))
+    chosen = Decisions(survivor="etcd-1")
+    refusal(diagnose(cluster, OLD | {0: ALONE}, chosen), "replay-would-lose-data")
+    rebuild = work_of(diagnose(cluster, OLD | {0: ALONE}, chosen | Decisions(accept_loss=True))).rebuild
+    assert (rebuild.sources, rebuild.discarded) == (TWO.pods, ("etcd-0",))
+
+
+def test_the_limits_of_a_fence_are_stated():
+    description = describe_fence(*rebuild_without([1, 2]))
+    assert "narrowed to etcd-0, so that it cannot start etcd-1, etcd-2" in description
+    assert "kubectl scale" in description
+    assert "NOT FENCED" not in description
+
+
+@pytest.mark.parametrize(("data_dir", "may_erase"), [("/data/etcd", False), ("/bitnami/etcd/data", True)])
+def test_the_risks_of_an_old_member_inside_the_range_are_stated(data_dir, may_erase):
+    deployed = workload(args=[f"--data-dir={data_dir}"])
+    cluster = survey(*(absent(number, deployed) for number in range(3)), of=deployed)
+    description = describe_fence(cluster, rebuild_without([1])[1])
+    assert "can start etcd-1 again, but the old members have no quorum" in description
+    assert "stale data" in description
+    assert ("may erase the data of etcd-1" in description) == may_erase

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 from dataclasses import replace
+from datetime import timedelta
 
 import bcrypt
 import pytest
@@ -12,17 +13,21 @@ import pytest
 from requorum.etcd.storage.auth_store import AuthStore, User
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.wal.log import Entry
+from requorum.facts.pki.ca import certificates_of
+from requorum.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth, InventoryError, load
 from requorum.remote import RemoteError
 from requorum.statefulset.access.credentials import choose_credentials
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.data.login import predict_users, read_login
 from requorum.statefulset.examination import describe_replica
+from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
 from requorum.statefulset.rules.login import check_restored_login
 from requorum.statefulset.rules.work import Forecast
+from tests.unit.made_certificates import BOTH, CA, NOW, certificate, files
 from tests.unit.statefulset.builders import (
     ARGUMENTS,
     EMPTY,
@@ -195,3 +200,37 @@ def test_a_relative_path_names_a_file_beside_the_inventory(tmp_path):
     with pytest.raises(InventoryError, match="nothing at"):
         load(tmp_path / "prod.yaml", text)
     assert issue(tmp_path, "root") == load(tmp_path / "prod.yaml", text).etcd.auth
+
+
+@pytest.mark.parametrize(
+    ("pem", "authority", "fault"),
+    [
+        pytest.param(certificate("leaf"), CA, "", id="usable"),
+        pytest.param(certificate("leaf", "other"), None, "", id="etcd verifies no client"),
+        pytest.param(b"", None, "cannot be read", id="unreadable"),
+        pytest.param(certificate("leaf", begins=NOW - timedelta(days=9), days=8), CA, "has expired", id="expired"),
+        pytest.param(certificate("leaf", usages=BOTH[:1]), CA, "lacks clientAuth", id="only for servers"),
+    ],
+)
+def test_a_rebuild_needs_a_certificate_that_etcd_accepts_even_without_users(pem, authority, fault):
+    presented = ClientCertificate("/tls/a.crt", "/tls/a.key", tuple(certificates_of(pem)), b"")
+    login = Login(certificate=presented, mounted=PodCertificates(files(None, authority), NOW))
+    diagnosis = diagnose(survey(*map(crashing, range(3))), TWO_EMPTY, credentials=login)
+    if fault:
+        assert fault in refusal(diagnosis, "auth-certificate-unusable").summary
+    else:
+        assert work_of(diagnosis).rebuild
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "advice"),
+    [
+        (Obstacle.TLS, "client certificate"),
+        (Obstacle.UNKNOWN_URL, "listen-client-urls"),
+        (Obstacle.NO_ANSWER, "NetworkPolicy"),
+        (Obstacle.EXEC, "--namespace=shop exec etcd-2 -- etcdctl version"),
+    ],
+)
+def test_the_advice_fits_the_reason_why_a_member_cannot_be_asked(obstacle, advice):
+    cluster = survey(serving(0), serving(1), absent(2, pod=pod(2), obstacle=obstacle))
+    assert advice in refusal(diagnose(cluster), "member-not-asked").remedy

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -146,3 +147,37 @@ def test_abort_is_refused_afterwards(cluster):
     plan = plan_rollback(cluster)
     assert [problem.code for problem in plan.problems] == ["abort-too-late"]
     assert not plan.actions
+
+
+def test_a_rebuild_that_is_planned_again_remembers_that_it_may_have_written_to_the_volumes():
+    restored = MEANT.rebuild.restored
+    assert (
+        work_of(diagnose(survey(*HELD, marker=rebuilding("stopping", restored=restored)))).rebuild.restored == restored
+    )
+
+
+@pytest.mark.parametrize(("cluster_id", "has_joined"), [("c1", True), ("c2", False)], ids=["new", "old"])
+def test_a_late_member_has_joined_only_if_it_serves_the_restored_cluster(cluster_id, has_joined):
+    restored = replace(MEANT.rebuild.restored, cluster_id=cluster_id)
+    begun = replace(MEANT, rebuild=replace(MEANT.rebuild, restored=restored))
+    work = work_of(diagnose(survey(held(0), held(1), serving(2), marker=begun)))
+    assert ("etcd-2" in work.kept) == has_joined
+    assert work.replaced == (() if has_joined else ("etcd-2",))
+
+
+@pytest.mark.parametrize(("size", "is_full"), [(4096, False), (2 << 30, True)])
+def test_a_resumed_rebuild_frees_space_if_its_snapshot_fills_the_quota(size, is_full):
+    begun = rebuilding("installing", restored=replace(MEANT.rebuild.restored, size=size))
+    assert work_of(diagnose(survey(*HELD, marker=begun))).frees_space == is_full
+
+
+def test_a_resumed_rebuild_states_the_loss_that_it_has_recorded():
+    begun = rebuilding("installing", loss="Some writes are lost.")
+    assert diagnose(survey(*HELD, marker=begun)).loss == "Some writes are lost."
+
+
+def test_a_repair_is_rolled_back_without_a_promise_to_put_files_back():
+    plan = plan_rollback(survey(serving(0), serving(1), held(2), marker=marker()))
+    assert plan.problems == ()
+    assert "get new pods" in plan.actions[0]
+    assert "keep running" in plan.left[0]

@@ -8,6 +8,7 @@ import pytest
 
 from requorum.consent import LossKind
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.facts.machine.disk import Room
 from requorum.statefulset.facts.volume import Volume
@@ -22,6 +23,7 @@ from tests.unit.statefulset.builders import (
     leaderless,
     listing,
     pod,
+    rebuilding,
     serving,
     survey,
     volume,
@@ -142,3 +144,65 @@ def test_repeating_a_restore_discards_no_later_writes():
     assert work_of(diagnose(unchanged, request="restore of ab")) == Work(kept=PODS)
     written = survey(*(serving(number, revision=401) for number in range(3)), of=restored)
     refusal(diagnose(written, decisions=Decisions(accept_loss=True), request="restore of ab"), "restore-already-done")
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "was_serving", "may_continue"),
+    [(LOSSY, True, True), (LOSSY, False, False), (replace(LOSSY, losses=()), True, False)],
+    ids=["it was confirmed", "no client could write", "no loss was confirmed"],
+)
+def test_a_confirmed_loss_covers_the_writes_until_a_serving_cluster_stops(confirmed, was_serving, may_continue):
+    stopped = replace(LOSSY, highest_revision=500)
+    assert (check_no_greater_loss(confirmed, stopped, was_serving=was_serving) == []) == may_continue
+
+
+def test_a_restore_that_has_reached_its_last_stage_is_not_begun_again():
+    cluster = survey(*map(serving, range(3)), marker=rebuilding("starting", request="restore of ab"))
+    assert not work_of(diagnose(cluster, request="restore of ab")).stops_all
+    assert work_of(diagnose(cluster, request="restore of cd")).stops_all
+
+
+def test_a_restore_replaces_every_history_and_counts_what_the_newest_loses():
+    volumes = {1: volume(1, revision=REVISION + 5)}
+    evidence = {"request": "restore of ab", "predicted": replace(LOSSY, sha256="ab"), "other_history": ("etcd-2",)}
+    diagnosis = diagnose(STOPPED, volumes, Decisions(accept_loss=True), **evidence)
+    assert diagnosis.verdict is Verdict.RESTORE
+    assert "Keeping the snapshot loses 1 key that only etcd-1 has" in diagnosis.loss
+
+
+@pytest.mark.parametrize(("ahead", "is_salvaged"), [(0, False), (1, True)])
+def test_a_start_is_enough_if_an_intact_wal_has_the_writes_of_a_damaged_volume(ahead, is_salvaged):
+    damaged = volume(2, revision=REVISION + 5 + ahead, damage=("Its WAL is missing.",))
+    assert work_of(diagnose(STOPPED, {1: volume(1, unapplied_writes=5), 2: damaged})).stops_all == is_salvaged
+
+
+def test_no_majority_is_counted_while_the_member_list_may_be_changing():
+    assert work_of(diagnose(STOPPED, {1: volume(1, is_changing_members=True)})).stops_all
+
+
+def test_data_from_another_namespace_is_rebuilt_with_the_new_peer_urls():
+    members = tuple(replace(listed, peer_urls=(f"http://{listed.name}.old:2380",)) for listed in volume(0).members)
+    assert work_of(diagnose(STOPPED, {number: volume(number, members=members) for number in range(3)})).stops_all
+
+
+@pytest.mark.parametrize("emptied", [{}, TWO_EMPTY], ids=["start", "rebuild"])
+def test_a_voter_without_a_pod_must_be_declared_lost(emptied):
+    volumes = {number: volume(number, voters=4) for number in range(3)} | emptied
+    refusal(diagnose(STOPPED, volumes), "member-not-in-inventory")
+    assert work_of(diagnose(STOPPED, volumes, Decisions(lost=("a3",)))).stops_all == bool(emptied)
+
+
+def test_a_pod_without_a_claim_joins_after_the_rebuild():
+    work = work_of(diagnose(STOPPED, {1: EMPTY, 2: Volume()}))
+    assert (work.rebuild.pods, work.replaced) == (("etcd-0", "etcd-1"), ("etcd-2",))
+
+
+def test_a_restore_needs_a_volume():
+    diagnosis = diagnose(STOPPED, dict.fromkeys(range(3), Volume()), request="restore of ab", predicted=COMPLETE)
+    assert '{"spec": {"replicas": 3}}' in refusal(diagnosis, "claim-pending").remedy
+
+
+@pytest.mark.parametrize(("staged", "fits"), [(0, False), (1, True)])
+def test_the_files_of_an_interrupted_restore_count_as_free_space(staged, fits):
+    almost = Room(COMPLETE.size + 2 * SEGMENT - 1)
+    assert diagnose(STOPPED, {1: EMPTY, 2: Volume(listing(room=almost, staged=staged))}).may_continue == fits

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from requorum.backups.snapshot_file import open_store, read_file
@@ -11,7 +13,7 @@ from requorum.salvage.rescue.bolt_writer import write_database
 from requorum.statefulset.data.compaction import write_compacted
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.rules.diagnose import find_faults
-from requorum.statefulset.rules.probes import describe_fatal_alarm
+from requorum.statefulset.rules.probes import describe_fatal_alarm, is_killed_by_probe, may_be_killed_for
 from requorum.statefulset.rules.work import Forecast, Work
 from tests.unit.statefulset.builders import ARGUMENTS, PODS, crashing, leaderless, serving, survey, volume, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
@@ -138,3 +140,29 @@ def test_a_script_that_exits_with_0_is_quoted():
 def test_only_restarts_that_have_happened_are_reported():
     assert "would stop" in describe_fatal_alarm(serving_full(PROBED), "NOSPACE")
     assert "keeps stopping" in describe_fatal_alarm(all_killed(), "NOSPACE")
+
+
+@pytest.mark.parametrize(
+    ("probe", "fatal"),
+    [
+        ({"tcpSocket": {"port": 2379}}, []),
+        ({"grpc": {"port": 2379}}, []),
+        ({"httpGet": {"path": "/readyz"}}, ["CORRUPT"]),
+        ({"httpGet": {"path": "/readyz?exclude=data_corruption"}}, []),
+        ({"exec": {"command": ["curl", "localhost:2381/health?exclude=NOSPACE"]}}, ["CORRUPT"]),
+        (HEALTH, ["CORRUPT", "NOSPACE"]),
+    ],
+)
+def test_a_probe_fails_only_for_the_alarms_that_it_asks_about(probe, fatal):
+    assert [kind for kind in ("CORRUPT", "NOSPACE") if may_be_killed_for(kind, {"livenessProbe": probe})] == fatal
+
+
+def test_a_member_that_ran_out_of_memory_was_not_stopped_by_its_probe():
+    assert is_killed_by_probe(crashing(0, PROBED, code=137))
+    assert not is_killed_by_probe(crashing(0, PROBED, code=137, reason="OOMKilled"))
+
+
+def test_pods_without_claims_are_not_replaced_to_end_an_alarm():
+    cluster = serving_full(PROBED)
+    replicas = [replace(replica, claims={}) for replica in cluster.serving]
+    assert work_of(diagnose(survey(*replicas, of=PROBED))) == Work(frees_space=True, kept=PODS)

@@ -13,7 +13,7 @@ from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.causes import not_mounted
 from tests.unit.statefulset.builders import EMPTY, REVISION, absent, crashing, pod, serving, survey, volume
-from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+from tests.unit.statefulset.fake_inspector import FakeInspector, diagnose, refusal, work_of
 
 AHEAD = volume(2, revision=REVISION + 10, damage=("The WAL is damaged.",))
 ONE_DOWN = survey(serving(0), serving(1), crashing(2))
@@ -118,3 +118,33 @@ def test_a_renamed_wal_directory_is_found_with_its_database(shell, tmp_path):
         [data] = read_nearby_data(shell, "etcd-1", directories, list_volume(shell, directories), copies)
         assert copies.input(data.label).wal_dir
     assert data.place == f"{claim}/member.bak and {claim}/wal.bak"
+
+
+@pytest.mark.parametrize(
+    ("ahead", "other_history", "is_ignored"), [(0, (), True), (1, (), False), (0, ("old",), False)]
+)
+def test_a_copy_is_ignored_only_if_the_serving_cluster_has_its_writes(monkeypatch, ahead, other_history, is_ignored):
+    monkeypatch.setattr(FakeInspector, "shares_served_history", lambda self, name, serving: name not in other_history)
+    copy = NearbyData("/data/old/member", "old", REVISION + ahead)
+    diagnosis = diagnose(ONE_DOWN, {2: replace(EMPTY, nearby=(copy,))})
+    assert [problem.code for problem in diagnosis.problems] == ([] if is_ignored else ["misplaced-data"])
+
+
+@pytest.mark.parametrize(
+    ("fields", "other_wal", "is_ignored"),
+    [
+        pytest.param({"wal_end": 300}, (), True, id="as long"),
+        pytest.param({"wal_end": 299}, (), False, id="shorter"),
+        pytest.param({"wal_end": 300}, (RENAMED.label,), False, id="other entries"),
+        pytest.param({"wal_end": 300, "damage": ("Its database is damaged.",)}, (), False, id="damaged"),
+    ],
+)
+def test_without_quorum_only_an_intact_volume_can_continue_a_renamed_wal(fields, other_wal, is_ignored):
+    volumes = {0: volume(0, **fields), 1: EMPTY, 2: replace(EMPTY, nearby=(RENAMED,))}
+    diagnosis = diagnose(STOPPED, volumes, other_wal=other_wal)
+    assert [problem.code for problem in diagnosis.problems] == ([] if is_ignored else ["misplaced-data"])
+
+
+@pytest.mark.parametrize("wal_end", [0, REVISION + 11], ids=["unreadable", "longer"])
+def test_a_renamed_wal_that_may_go_beyond_the_serving_cluster_is_not_ignored(wal_end):
+    refusal(diagnose(ONE_DOWN, {2: replace(EMPTY, nearby=(replace(RENAMED, wal_end=wal_end),))}), "misplaced-data")

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.facts.machine.disk import Room
+from requorum.facts.state.api import Member, MemberList
+from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.work import Work
 from tests.unit.statefulset.builders import (
+    CLUSTER_ID,
     EMPTY,
     PODS,
     REVISION,
@@ -18,9 +24,11 @@ from tests.unit.statefulset.builders import (
     crashing,
     listing,
     marker,
+    member,
     serving,
     survey,
     volume,
+    workload,
 )
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 
@@ -141,3 +149,47 @@ def test_a_full_quota_is_repaired_unless_the_current_keys_fill_it():
     cluster = survey(*(serving(number, alarms=("memberID:160 alarm:NOSPACE",)) for number in range(3)))
     assert work_of(diagnose(cluster)) == Work(frees_space=True, kept=PODS)
     refusal(diagnose(cluster, {0: volume(0, live_size=2 << 30)}), "quota-full")
+
+
+def test_a_member_that_crashes_on_data_without_a_visible_fault_is_replaced():
+    cluster = survey(serving(0), serving(1), crashing(2, log=ContainerLog(crash="tocommit(9) is out of range")))
+    assert work_of(diagnose(cluster)).replaced == ("etcd-2",)
+
+
+def test_a_member_that_fails_for_an_unknown_reason_is_replaced_only_on_request():
+    refusal(diagnose(ONE_DOWN), "member-exits")
+    diagnosis = diagnose(ONE_DOWN, decisions=Decisions(replace=("etcd-2",)))
+    assert work_of(diagnosis).replaced == ("etcd-2",)
+    assert diagnosis.loss.startswith("None")
+
+
+@pytest.mark.parametrize(("old_id", "replaced"), [("a1", ("etcd-1",)), ("dead", ())], ids=["not yet", "already"])
+def test_a_repeated_request_replaces_a_member_once(old_id, replaced):
+    cluster = replace(HEALTHY, marker=marker(replacements=(Replacement("etcd-1", "You have asked for that.", old_id),)))
+    assert work_of(diagnose(cluster, decisions=Decisions(replace=("etcd-1",)))).replaced == replaced
+
+
+def test_one_serving_member_is_evidence_of_a_quorum():
+    work = work_of(diagnose(survey(serving(0), absent(1), absent(2))))
+    assert work == Work(start=("etcd-1", "etcd-2"), kept=PODS)
+
+
+def test_the_loss_of_a_member_without_a_pod_is_unknown():
+    cluster = survey(*(serving(number, listed=(0, 1, 2, 3)) for number in range(3)))
+    assert diagnose(cluster, decisions=Decisions(lost=("a3",))).loss.startswith(
+        "The data of the member a3 was not read"
+    )
+    refusal(diagnose(cluster, decisions=Decisions(lost=("a4",))), "member-not-in-inventory")
+
+
+def test_a_member_is_not_offered_as_lost_if_it_may_be_that_of_a_failed_pod():
+    opaque = workload(command=["/entrypoint"], args=[])
+    faults = find_faults(survey(serving(0, opaque), serving(1, opaque), crashing(2, opaque), of=opaque))
+    assert "config-setting-missing" not in [problem.code for problem in faults], "its peer URL has the pod's name"
+    by_address = MemberList(
+        CLUSTER_ID, (member(0), member(1), Member(0xA2, "c", ("http://192.0.2.3:2380",), (), False))
+    )
+    replicas = [replace(serving(number, opaque), members=by_address) for number in (0, 1)]
+    codes = [problem.code for problem in find_faults(survey(*replicas, crashing(2, opaque), of=opaque))]
+    assert "config-setting-missing" in codes
+    assert "member-not-in-inventory" not in codes

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.statefulset.rules.rollout import describe_rollout
 from tests.unit.statefulset.builders import EMPTY, PLAIN, absent, crashing, serving, survey, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 
@@ -36,3 +37,12 @@ def test_a_member_above_the_partition_is_replaced():
 def test_a_staged_template_with_the_same_image_is_no_obstacle(strategy):
     cluster = survey(crashing(0), serving(1), serving(2), of=staged(strategy, PLAIN.container["image"]))
     assert work_of(diagnose(cluster, {0: EMPTY})).replaced == ("etcd-0",)
+
+
+@pytest.mark.parametrize(("tag", "is_upgrade"), [("3.6.4", True), ("3.5.16", False)])
+def test_a_restarted_member_is_said_to_get_the_new_template(tag, is_upgrade):
+    cluster = survey(crashing(0), serving(1), serving(2), of=staged({}, f"registry.invalid/etcd:{tag}"))
+    description = describe_rollout(cluster, ["etcd-0"])
+    assert "and etcd-0 will start with the new one" in description
+    assert (tag in description) == is_upgrade
+    assert describe_rollout(cluster, []) == ""

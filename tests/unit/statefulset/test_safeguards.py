@@ -227,3 +227,16 @@ def test_the_corrupt_alarm_is_disarmed_only_if_the_members_agree():
     members = [serving(number, alarms=("alarm:CORRUPT",)) for number in range(3)]
     assert work_of(diagnose(survey(*members))).disarms_corrupt
     assert not diagnose(survey(*members[:2], serving(2, revision=900)), other_history=("etcd-2",)).may_continue
+
+
+@pytest.mark.parametrize(
+    ("arguments", "setting"),
+    [
+        ([*ARGUMENTS, "--wal-dir=$(WAL)"], "wal-dir"),
+        ([*ARGUMENTS[:2], "--initial-advertise-peer-urls=http://same:2380"], "initial-advertise-peer-urls"),
+    ],
+)
+def test_no_rebuild_begins_without_a_members_own_directories_and_url(arguments, setting):
+    statefulset = workload(args=arguments)
+    cluster = survey(*(crashing(number, statefulset) for number in range(3)), of=statefulset)
+    assert refusal(diagnose(cluster, ONE_LEFT), "config-setting-missing").summary.endswith(f": {setting}.")
