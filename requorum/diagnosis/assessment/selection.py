@@ -130,7 +130,9 @@ class Selection:
         may_lose = self.settled or self.losing or any(facts.processes for facts in self.discarded)
         if may_lose and inventory.consent.allows(LossKind.OTHER_HISTORY):
             text = f"Any write that is only on {names} is lost, as {acceptance(inventory)} allows. It stays in the backups."
-        elif not self.settled and all(history.is_blank for history, _ in self.others):
+        elif self.settled:  # It was not compared again, and an earlier run may have accepted its loss.
+            text = f"The data on {names} is discarded. It stays in the backups."
+        elif all(history.is_blank for history, _ in self.others):
             text = f"The other cluster on {names} is discarded. No user has written to it."
         return lines(text, mixed and f"{mixed} is serving with that cluster, and keeps what it has received from it.")
 

@@ -210,10 +210,11 @@ def test_the_loss_of_contained_histories(others, flags, expected):
     assert selection.describe_loss(given(flags)) == expected.format(", ".join(facts.name for facts in others))
 
 
-def test_data_that_was_discarded_earlier_stays_a_loss_and_is_not_called_empty():
+def test_data_that_is_no_longer_compared_is_not_called_contained_or_empty():
+    """A resumed run forgets `--accept-loss` if the data on any host has grown, but the loss remains."""
     selection = Selection(History((at_rest(0),)), settled=(at_rest(1, OTHER),))
     assert selection.describe_loss(given(keeping(0))) == ACCEPTED.format(name(1))
-    assert "No user has written" not in selection.describe_loss(given())
+    assert selection.describe_loss(given()) == f"The data on {name(1)} is discarded. It stays in the backups."
 
 
 def test_the_loss_names_a_survivor_that_serves_with_the_discarded_cluster():
