@@ -64,10 +64,10 @@ class Candidate:
     tail: Tail | None
     leader_lost: float | None
     """When the member lost its leader, in Unix time."""
+    is_marked: bool
+    """An unfinished recovery has chosen it. A fenced peer saves its commit index, which must not change that choice."""
     fault: str = ""
     """Why the member has to be replaced. Its WAL still shows what another survivor would lose."""
-    is_marked: bool = False
-    """An unfinished recovery has chosen it. A fenced peer saves its commit index, which must not change that choice."""
 
     @property
     def refusal(self) -> str:
@@ -182,7 +182,7 @@ def _best(among: Sequence[Candidate]) -> Candidate:
 
 
 def choose_survivor(
-    inventory: Inventory, ranked: Sequence[Candidate], intact: Collection[str], *, is_behind: bool = False
+    inventory: Inventory, ranked: Sequence[Candidate], intact: Collection[str], *, is_behind: bool
 ) -> Choice:
     """Choose among `ranked`, which must not be empty. Only the hosts in `intact`, those of voters, are eligible.
 
@@ -296,7 +296,7 @@ def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
     term is the first of that term.
     """
     (term, index), (other_term, other_index) = chosen.last, other.last
-    is_next = other_term > term and other_index == index + 1 and other.committed <= other_index
+    is_next = other_term > term and other_index == index + 1
     return is_next and chosen.committed_by_cluster == index and other.revision <= chosen.revision
 
 
