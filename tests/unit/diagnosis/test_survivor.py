@@ -8,15 +8,31 @@ from typing import Any
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.diagnosis.survivor import candidates, choose_survivor
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
-from tests.unit.builders import FIVE, data, emptied, inventory, leaderless, members, name, node, survey, unreachable
-from tests.unit.diagnosis.messages import advice, proof
+from requorum.problems import Evidence
+from tests.unit.builders import (
+    FIVE,
+    data,
+    emptied,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    node,
+    survey,
+    unreachable,
+)
+from tests.unit.diagnosis.choices import keeping
+from tests.unit.diagnosis.messages import advice, codes, proof
 
 LAGGING: dict[str, Any] = {"last": (2, 50), "commit": 50, "consistent": 50, "revision": 20}
 
@@ -81,6 +97,9 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
     assert f"rerun with `--survivor {name(0)} --accept-loss`" in advice(found)
     assert f"To keep the data of {name(more)} (revision 60)" in advice(found)
     assert found.problems[0].decisions == Decisions(survivor=name(more), accept_loss=True)
+    assert found.problems[0].evidence is Evidence.DAMAGED_DATA
+    assert f"{name(0)} cannot be the survivor" not in proof(found)
+    assert ("set `keep_tail: false`" in advice(found)) == ("cannot be read" in refusal)
     named = replace(declared, etcd=replace(declared.etcd, survivor=name(0)))
     again = diagnose(named, survey(*hosts))
     assert (again.verdict, again.may_continue) == (Verdict.UNPROVEN, False)
@@ -112,8 +131,9 @@ def test_unreadable_tail_need_not_cost_the_entries_below_it(named: int | None) -
 def test_keep_tail_is_not_offered_if_it_would_not_change_the_survivor() -> None:
     """Without its tail that member ends at entry 90, and the other has committed entry 95."""
     declared, (_, other, *rest) = with_lagging_member(with_unreadable_tail(1))
-    found = diagnose(declared, survey(with_data(0, last=(2, 95), commit=95, consistent=95), other, *rest))
-    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
+    found = diagnose(declared, survey(with_data(0, last=(2, 95), commit=95, consistent=95, revision=62), other, *rest))
+    assert codes(found) == [("survivor-behind", "")]
+    assert found.problems[0].decisions == keeping(0), "a salvage would have an older database"
     assert "set `keep_tail: false`" not in advice(found)
 
 
@@ -201,3 +221,100 @@ def test_loss_mentions_a_longer_wal_when_tails_are_discarded() -> None:
     )
     assert unkeepable in found.loss
     assert f"The survivor is {name(0)}. No candidate can keep more data." in found.proof
+
+
+def of_seven(n: int, end: int, revision: int, **more: Any) -> HostFacts:
+    """Return a member of a cluster of seven that has committed and applied its whole WAL."""
+    return with_data(n, members(*range(7)), last=(2, end), commit=end, consistent=end, revision=revision, **more)
+
+
+def diagnosed(flags: Decisions, *hosts: HostFacts, keep_tail: bool = True) -> Diagnosis:
+    """Return the diagnosis of a cluster of seven, whose other hosts are lost."""
+    lost = range(len(hosts), 7)
+    declared = inventory(7, lost=lost)
+    declared = replace(declared, etcd=replace(declared.etcd, keep_tail=keep_tail))
+    return diagnose(with_decisions(declared, flags), survey(*hosts, *map(unreachable, lost)))
+
+
+@pytest.mark.parametrize("keep_tail", [True, False])
+def test_lagging_survivor_is_refused_in_favour_of_the_member_that_has_everything(keep_tail: bool) -> None:
+    found = diagnosed(Decisions(survivor=name(0)), of_seven(0, 90, 45), of_seven(1, 100, 50), keep_tail=keep_tail)
+    [problem] = found.problems
+    assert (problem.code, problem.decisions) == ("survivor-behind", Decisions(survivor=name(1)))
+    assert problem.evidence is Evidence.OPERATOR_REQUEST
+    assert f"{name(0)} lacks 5 revisions and 10 WAL entries that {name(1)} has." in problem.summary
+    assert f"{name(0)}: last entry 90 of term 2, commit index 90, consistent index 90, revision 45." in problem.summary
+    assert f"{name(1)}: last entry 100 of term 2, commit index 100" in problem.summary
+    assert "That avoids this loss." in problem.remedy
+    assert "salvage" not in problem.remedy
+    assert "keep_tail" not in problem.remedy
+
+
+def test_salvage_is_not_offered_if_the_further_entries_have_changed_no_key() -> None:
+    [problem] = diagnosed(Decisions(), of_seven(0, 90, 50), of_seven(1, 100, 50, stale=True)).problems
+    assert (problem.code, problem.decisions) == ("survivor-behind", keeping(0))
+    assert "salvage" not in problem.remedy
+
+
+def test_forced_start_is_preferred_to_a_salvage_of_the_same_revision() -> None:
+    hosts = of_seven(0, 80, 45), of_seven(1, 90, 50), of_seven(2, 100, 50, stale=True)
+    [problem] = diagnosed(Decisions(survivor=name(0)), *hosts).problems
+    assert (problem.code, problem.decisions) == ("survivor-behind", keeping(1))
+
+
+def test_insisting_on_data_that_cannot_be_forced_asks_for_a_salvage_of_that_data() -> None:
+    """`--accept-loss` was given for the data of host 1. It must not allow a forced start on host 0, which has less."""
+    hosts = of_seven(0, 80, 40), of_seven(1, 90, 45, stale=True), of_seven(2, 100, 50, stale=True)
+    found = diagnosed(keeping(1), *hosts)
+    assert (found.acts, codes(found)) == (False, [("no-eligible-survivor", "")])
+    assert found.problems[0].decisions == keeping(1)
+
+
+@pytest.mark.parametrize("end", [90, 100])
+def test_named_member_that_cannot_be_forced_gives_way_to_one_that_has_all_its_data(end: int) -> None:
+    hosts = of_seven(0, 80, 50), of_seven(1, end, 50, stale=True), of_seven(2, 100, 50)
+    [problem] = diagnosed(Decisions(survivor=name(1)), *hosts).problems
+    assert (problem.code, problem.decisions) == ("survivor-not-eligible", Decisions(survivor=name(2)))
+    found = diagnosed(keeping(1), *hosts)
+    assert (found.acts, found.survivor) == (True, name(2))
+
+
+def test_crashing_member_is_never_forced_and_the_reason_is_given() -> None:
+    crashing = of_seven(0, 100, 50)
+    crashing = replace(crashing, data=replace(crashing.data, crash=Crash("panic: invalid page type")))
+    found = diagnosed(Decisions(), crashing, of_seven(1, 100, 50))
+    assert (found.acts, found.survivor) == (True, name(1))
+    assert f"{name(0)} cannot be the survivor. etcd crashes on its data." in found.proof
+
+
+def test_accepted_loss_includes_a_discarded_tail_of_the_newer_member() -> None:
+    newer = with_data(1, members(*range(7)), last=(2, 110), commit=100, consistent=100)
+    found = diagnosed(keeping(0), of_seven(0, 90, 45), newer, keep_tail=False)
+    assert (found.acts, found.survivor) == (True, name(0))
+    assert f"{name(0)} lacks 5 revisions and 10 WAL entries" in found.loss
+    assert f"The WAL of {name(1)} continues to entry 110" in found.loss
+
+
+def after_election(revision: int = 50) -> HostFacts:
+    """Return a member whose last entry, 101, is the first of term 3."""
+    return with_data(1, members(*range(7)), last=(3, 101), commit=101, consistent=101, revision=revision)
+
+
+@pytest.mark.parametrize(
+    ("others", "fault", "is_refused"),
+    [
+        ([after_election()], "It crashes.", False),
+        ([after_election(revision=51)], "It crashes.", True),
+        ([after_election(), of_seven(2, 105, 55, stale=True)], "It crashes.", True),
+        ([after_election()], "", True),
+    ],
+    ids=["no write", "higher revision", "a third member has writes", "the newer member can be forced"],
+)
+def test_only_the_election_entry_of_a_faulty_member_is_dropped_without_consent(
+    others: list[HostFacts], fault: str, is_refused: bool
+) -> None:
+    newest, *rest = candidates([of_seven(0, 100, 50), *others], keep_tail=True)
+    ranked = [replace(newest, fault=fault), *rest]
+    choice = choose_survivor(inventory(7, survivor=0), ranked, names(0, 1, 2), is_behind=False)
+    assert [problem.code for problem in choice.problems] == ["survivor-behind"] * is_refused
+    assert (choice.survivor is None) == is_refused

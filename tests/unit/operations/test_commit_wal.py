@@ -14,9 +14,8 @@ import pytest
 from requorum.changes import Change, ChangeFailedError
 from requorum.changes.backup import CopyTree
 from requorum.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
-from requorum.diagnosis.loss import Unread
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
-from requorum.diagnosis.survivor import candidates, describe_uncommitted, loss_if_forced
+from requorum.diagnosis.survivor import candidates
 from requorum.engine.fixtures.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
@@ -352,19 +351,6 @@ def test_an_interrupted_commit_can_be_repeated(disk: Disk, shell: LocalShell) ->
     assert disk.read().commit == 9
     [saved] = (disk.folder / "openshift-backup-requorum-r1/wal").glob("*.wal.*")
     assert saved.read_bytes() == before
-
-
-def test_the_description_of_the_loss() -> None:
-    [one] = candidates([facts(0, data=replace(data(0, commit=98), leader_lost=1764062000.0))], keep_tail=True)
-    kept, _, leader = str(loss_if_forced(one)).splitlines()
-    assert kept == "Every acknowledged write in the WAL of etcd-0.example.com is kept."
-    assert leader == "etcd-0.example.com lost its leader at 2025-11-25 09:13:20 UTC."
-    assert loss_if_forced(one).stable_lines == [kept, Unread.UNKNOWN.value]
-    assert Unread.UNKNOWN.value in str(loss_if_forced(one))
-    assert "or that the lost majority overwrote, may appear" in describe_uncommitted(one)[-1]
-    [other] = candidates([facts(0, data=data(0))], keep_tail=False)
-    assert "because of `keep_tail: false`: 1 " in str(loss_if_forced(other))
-    assert "It is not known when etcd-0.example.com lost its leader." in str(loss_if_forced(other))
 
 
 def test_the_advice_offers_the_lossless_options_first() -> None:

@@ -1,0 +1,59 @@
+"""A quorum that emptied kubeadm nodes have restored is given up only if the survivor has all that it acknowledged."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.assessment.rejoined import find_rejoined_voters
+from tests.unit.builders import FIVE, data, members, name, names, recovery_marker, stopped
+from tests.unit.diagnosis.assessment.test_kubeadm_nodes import kubeadm
+
+SAMPLES = {80: (2, 7)}
+
+
+def survivor(listed=None, marker=None, **more):
+    return kubeadm(stopped(0, data(0, listed, last=(3, 100), samples=SAMPLES, **more), marker=marker))
+
+
+def voter(n=2, listed=None, **more):
+    """Return a member that has voted with an empty WAL in term 3."""
+    on_disk = data(n, listed, **{"last": (3, 100), "samples": SAMPLES, **more})
+    return stopped(n, replace(on_disk, log=replace(on_disk.log, empty_vote_term=3)))
+
+
+@pytest.mark.parametrize(
+    ("hosts", "rejoined"),
+    [
+        ([survivor(), voter()], names(2)),
+        ([survivor(), voter(commit=100)], names(2)),
+        ([survivor(marker=recovery_marker()), voter()], names(2)),
+        ([survivor(members(*FIVE)), voter(1, members(*FIVE)), voter(2, members(*FIVE))], names(1, 2)),
+    ],
+    ids=["one of three", "all committed", "resumed recovery", "two of five"],
+)
+def test_voters_that_need_the_survivor_for_a_quorum_are_found(hosts, rejoined):
+    found = find_rejoined_voters(hosts)
+    assert (found.survivor.name, tuple(facts.name for facts in found.hosts)) == (name(0), rejoined)
+
+
+@pytest.mark.parametrize(
+    "hosts",
+    [
+        pytest.param([survivor(), voter(1), voter(2)], id="they are a quorum by themselves"),
+        pytest.param([survivor(members(0, 2)), voter(2, members(0, 2))], id="second member of a new cluster"),
+        pytest.param([survivor(members(0, 1, 2, 3, learners=[2])), voter()], id="learner"),
+        pytest.param([survivor(), voter(cluster=7)], id="other cluster"),
+        pytest.param([survivor(), voter(samples={80: (2, 8)})], id="different committed entry"),
+        pytest.param([survivor(), voter(last=(3, 101), commit=101)], id="later commit"),
+        pytest.param([survivor(), voter(last=(4, 100))], id="commit of a later leader"),
+        pytest.param([survivor(members(*FIVE)), voter(1), voter(2, cluster=7)], id="only one of two qualifies"),
+        pytest.param([survivor(), stopped(1), voter()], id="two members have kept their data"),
+        pytest.param([survivor(error="bad"), voter()], id="damaged survivor"),
+        pytest.param([survivor(marker=replace(recovery_marker(), forces=False)), voter()], id="recovery with quorum"),
+        pytest.param([stopped(0, survivor().data), voter()], id="not a control plane"),
+    ],
+)
+def test_any_other_quorum_is_not_given_up(hosts):
+    assert find_rejoined_voters(hosts) is None
