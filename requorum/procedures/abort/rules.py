@@ -163,7 +163,7 @@ def _describe_earlier_force(facts: HostFacts) -> list[str]:
 
 
 def _check_empty_hosts_stopped(reached: Sequence[HostFacts], kept: Sequence[HostFacts]) -> list[Problem]:
-    """Return the hosts without data that could bootstrap a cluster while the survivor's pod restarts."""
+    """Return the emptied and discarded hosts that could form another cluster while the survivor's pod restarts."""
     survivors = [facts.name for facts in reached if needs_restart_on_abort(facts)]
     empty = [
         f for f in reached if f not in kept or is_empty_host(f) or (f.machine.data_hidden and not f.api.is_healthy)
@@ -172,7 +172,7 @@ def _check_empty_hosts_stopped(reached: Sequence[HostFacts], kept: Sequence[Host
         Problem(
             "abort-empty-host-can-start",
             facts.name,
-            "The host has no data, and its etcd is able to start. It would bootstrap a new cluster while etcd on "
+            "The host lacks the data that is kept, and its etcd can start. It would form another cluster while etcd on "
             f"{', '.join(survivors)} restarts to get its liveness probe back.",
             fence_advice(facts, "To continue", invocation.command("abort", adding=Decisions(fence=True))),
         )
