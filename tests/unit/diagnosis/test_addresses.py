@@ -433,3 +433,14 @@ def test_only_member_counts_as_forced_only_once_this_recovery_has_forced_it(forc
     found, abort = verdict(host), plan_rollback(inventory(host), survey(host))
     assert (found.verdict, found.acts) == (Verdict.UNFINISHED if record is marker else Verdict.LOST, True)
     assert ("abort-too-late" in [one.code for one in abort.problems]) == (record is marker)
+
+
+@pytest.mark.parametrize("host", ["[::]", "0.0.0.0", "127.0.0.1"])
+def test_a_peer_url_that_no_peer_can_use_is_not_put_into_the_member_list(host: str) -> None:
+    assert located(stopped(0), settings(0, host), old(0)).move is None
+
+
+def test_no_name_is_resolved_unless_a_move_could_be_found() -> None:
+    assert not names_to_resolve(stayed(0), name(0))
+    assert not names_to_resolve(stopped(0), name(0))  # The host's own addresses are unknown.
+    assert names_to_resolve(moved(0, edited=True), name(0)) == {name(0)}

@@ -43,3 +43,8 @@ def test_a_resumed_run_warns_only_if_a_member_was_added(listed: tuple[int, ...],
     )
     host = replace(healthy(0, members(*listed), marker=marker), machine=machine(0, etcd_version="3.5.16"))
     assert bool(upgrade_notes(Diagnosis(Verdict.UNFINISHED, proof=()), [host])) == warns
+
+
+def test_a_learner_that_is_only_promoted_gets_the_warning() -> None:
+    host = replace(healthy(0, members(0, 1, learners=[1])), machine=machine(0, etcd_version="3.5.16"))
+    assert upgrade_notes(Diagnosis(Verdict.UNFINISHED, proof=()), [host])
