@@ -2,7 +2,7 @@
 
 New certificates match those of the installer that created the CA (see `requorum.facts.pki.ca`). The CN is the host's name and
 the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf. On a kubeadm node the CN is
-the member's name, and the node's client certificates are issued too.
+the member's name, the SAN has the loopback names for the API server, and the node's client certificates are issued too.
 """
 
 from __future__ import annotations
@@ -34,14 +34,11 @@ from requorum.facts.pki.certificates import (
 )
 from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
+from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
 MAX_COMMON_NAME = 64
 """The longest CN, in characters (X.520, ub-common-name)."""
-
-LOOPBACK = ("localhost", "127.0.0.1", "::1")
-"""kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""
-
 
 _SAFE_NAME = re.compile(r"[A-Za-z0-9.:*_-]+")
 _FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
@@ -293,7 +290,7 @@ def _member_fqdn(host: HostFacts) -> str:
 def san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
     """Return every address and then every name of a host, such as `IP:192.0.2.1` and `DNS:etcd-1.example.com`."""
     advertised = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
-    own = (host.conf.name, *LOOPBACK) if host.ca.kubeadm else (host.name, host.machine.hostname, _member_fqdn(host))
+    own = (host.conf.name, *THIS_MACHINE) if host.ca.kubeadm else (host.name, host.machine.hostname, _member_fqdn(host))
     unique = dict.fromkeys([*advertised, *own, *sorted(client_names)])
     addresses = [f"IP:{name}" for name in unique if is_address(name)]
     return (*addresses, *(f"DNS:{name}" for name in unique if name and not is_address(name)))

@@ -15,7 +15,6 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from requorum.diagnosis.preflight.certificates import (
-    LOOPBACK,
     CertificateOrder,
     Signer,
     begun_kinds,
@@ -47,6 +46,7 @@ from requorum.facts.pki.certificates import (
     trusted_by,
 )
 from requorum.facts.pki.kubeadm_pki import CLIENTS
+from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
 _SAFE_COMMON_NAME = re.compile(r"[A-Za-z0-9*][A-Za-z0-9 .:@*_-]{0,63}")
@@ -159,7 +159,7 @@ def _renewal_order(
         common_name, kept = subject_to_keep(host, kind, reached)
         # Local clients may use any address on which etcd listens.
         listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
-        names = san_entries(host, {*client_names, *kept, *(listened & set(LOOPBACK))}) if kind in PAIRS else ()
+        names = san_entries(host, {*client_names, *kept, *(listened & {*THIS_MACHINE})}) if kind in PAIRS else ()
         subjects.append((kind, common_name or order.subject(kind)[0], names))
     order = replace(order, subjects=tuple(subjects))
     problems = [] if signers else check_can_sign(host, reached) or [no_signer_problem(host, kinds, faults)]
@@ -223,7 +223,7 @@ def subject_to_keep(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]
 
 def _own_names(host: HostFacts) -> set[str]:
     advertised = (urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls))
-    return {name.lower() for name in (*advertised, host.name, host.machine.hostname, host.conf.name)} - set(LOOPBACK)
+    return {name.lower() for name in (*advertised, host.name, host.machine.hostname, host.conf.name)} - {*THIS_MACHINE}
 
 
 def find_outdated(reached: Mapping[str, HostFacts]) -> list[str]:
