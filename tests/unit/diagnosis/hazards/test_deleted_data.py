@@ -27,6 +27,8 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, text
+from tests.unit.diagnosis.test_manual_edits import DOCKER
+from tests.unit.runtimes.test_data_only import in_container
 
 MEMBER = "/var/lib/etcd/member"
 DELETED = (OpenFile(9, f"{MEMBER}/snap/db (deleted)"), OpenFile(13, f"{MEMBER}/wal/0-0.wal (deleted)"))
@@ -150,3 +152,10 @@ def test_wal_of_a_running_member_is_not_gone_because_the_settings_point_elsewher
     assert f"{name(1)}: Do not stop or restart etcd.\nSet ETCD_WAL_DIR in /etc/etcd/etcd.conf to /srv/wal" in output
     assert codes(diagnose(inventory(), survey(stopped(0), one, emptied(2)))) == [("wal-dir-differs", name(1))]
     assert "mv -T" not in output
+
+
+def test_a_container_that_a_stop_would_remove_needs_its_commands_before_a_recovery():
+    host = in_container(gone(1), replace(DOCKER, is_lost_on_stop=True))
+    found = diagnose(inventory(), survey(stopped(0), host, emptied(2)))
+    assert codes(found) == [("data-dir-deleted", name(1)), ("container-removed-on-stop", name(1))]
+    assert "`start_command`" in found.problems[0].remedy

@@ -10,7 +10,7 @@ from requorum.diagnosis.hazards.left_behind import find_data_left_behind
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
-from tests.unit.builders import conf, data, healthy, inventory, survey
+from tests.unit.builders import conf, data, healthy, inventory, name, survey
 
 
 def left(folder: str, copy: DataDir) -> NearbyData:
@@ -68,3 +68,16 @@ def test_the_operator_chooses_between_volumes() -> None:
     [problem] = find_data_left_behind([replace(healthy(0), left_behind=copies, machine=machine)])
     assert "another application's" in problem.summary
     assert [line[:6] for line in problem.remedy.splitlines() if "cp -a" in line] == ["  # cd"] * 2
+
+
+def test_every_member_is_stopped_before_any_data_is_copied():
+    [problem] = diagnose_with(left("/old", data(0))).problems
+    before_copy = problem.remedy.partition("cp -a")[0]
+    assert "systemctl disable --now etcd" in before_copy
+    assert all(name(n) in before_copy for n in range(3))
+
+
+def test_a_copy_is_not_put_next_to_the_new_wal_in_another_directory():
+    host = replace(healthy(0), left_behind=(left("/old", data(0)),), conf=conf(0, ETCD_WAL_DIR="/srv/wal"))
+    [problem] = find_data_left_behind([host])
+    assert "cp -a" not in problem.remedy

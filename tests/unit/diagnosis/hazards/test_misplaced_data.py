@@ -28,12 +28,15 @@ from tests.unit.builders import (
     machine,
     members,
     name,
+    process,
     stopped,
     survey,
     unreachable,
 )
 from tests.unit.diagnosis.messages import codes, proof
+from tests.unit.diagnosis.test_manual_edits import DOCKER
 from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.runtimes.test_data_only import in_container
 
 BAK = "/var/lib/etcd/member.bak"
 
@@ -302,3 +305,39 @@ def test_the_database_of_a_lost_host_counts_without_its_wal_disk(revision: int, 
     problems = found(hidden, lost=True).problems
     assert [problem.code for problem in problems if problem.host == hidden.name] == codes
     assert not any(problem.decisions.survivor for problem in problems)  # That flag would only ask for the disk again.
+
+
+def test_a_damaged_copy_is_proposed_if_no_member_has_data():
+    """No writes could be counted in it, but it is all that is left of the cluster."""
+    host = replace(near(BAK), nearby_data=(NearbyData(BAK, WAL_ONLY),))
+    problem = diagnose(inventory(), survey(emptied(0), host, emptied(2))).problems[0]
+    assert (problem.code, problem.decisions) == ("misplaced-data", KEEP)
+
+
+def test_a_copy_that_could_not_be_fetched_is_neither_given_up_nor_called_useless():
+    copies = (NearbyData(BAK, unreadable("the connection dropped", unread=True), extra=ExtraWrites(0)),)
+    problem = found(replace(near(BAK), nearby_data=copies, left_behind=copies)).problems[-1]
+    assert (problem.code, problem.decisions) == ("misplaced-data", Decisions())
+    assert "may have writes that no member has" in problem.summary
+    assert "could not be fetched" in problem.remedy
+
+
+def test_a_database_without_a_wal_is_reported_if_no_member_has_data():
+    refused = diagnose(inventory(), survey(emptied(0), database_only(51), emptied(2)))
+    [problem] = [problem for problem in refused.problems if problem.code == "misplaced-data"]
+    assert (refused.acts, problem.host) == (False, name(1))
+    assert "revision 51" in problem.summary
+    assert "salvage" in problem.remedy
+
+
+@pytest.mark.parametrize("is_volume", [True, False])
+def test_data_in_an_unused_volume_may_be_another_applications(is_volume):
+    problem = found(near("/volumes/shop", volume_data=("/volumes/shop",) * is_volume)).problems[-1]
+    assert ("another application's" in problem.summary) == is_volume
+
+
+def test_a_copy_is_not_put_back_if_that_would_remove_the_container():
+    host = replace(near(BAK), nearby_data=(NearbyData(BAK, data(1)),), processes=(process(),))
+    hosts = survey(emptied(0), in_container(host, replace(DOCKER, is_lost_on_stop=True)), emptied(2))
+    refused = diagnose(with_decisions(inventory(), KEEP), hosts)
+    assert codes(refused) == [("container-removed-on-stop", name(1))]

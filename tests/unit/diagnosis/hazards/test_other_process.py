@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.addresses import without_foreign_response
+from requorum.diagnosis.hazards.other_process import is_other_etcd
 from requorum.diagnosis.preflight.start_failures import port_conflicts
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.facts.host import HostFacts
@@ -18,6 +19,7 @@ from requorum.facts.machine.process import OpenFile, Process
 from requorum.facts.network.ports import LISTENERS, Listener, parse_listeners
 from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
 from tests.unit.diagnosis.messages import codes, text
+from tests.unit.pods import container_unit
 
 SHELL = "/user.slice/user-0.slice/session-4.scope"
 
@@ -82,3 +84,10 @@ def test_listeners_are_read() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         found = parse_listeners(subprocess.check_output(["bash", "-c", LISTENERS], text=True))
         assert (server.getsockname()[1], os.getpid()) in [(one.port, one.pid) for one in found]
+
+
+@pytest.mark.parametrize(("group", "is_other"), [(SHELL, True), ("/system.slice/docker-1.scope", False)])
+def test_a_containers_configuration_file_may_have_any_path(group, is_other):
+    """Only the place in which the process runs can then tell it from the member."""
+    candidate = etcd("--config-file /conf/etcd.yaml", "/data", group=group)
+    assert is_other_etcd(replace(running(candidate), unit=container_unit()), candidate) == is_other

@@ -8,13 +8,21 @@ import pytest
 
 from requorum import operations
 from requorum.changes.membership import DisarmNoSpace
-from requorum.diagnosis.preflight.capacity import check_capacity, check_quota, has_alarm
+from requorum.diagnosis.preflight.capacity import (
+    check_capacity,
+    check_quota,
+    check_room_for_bump,
+    check_room_for_snapshot,
+    has_alarm,
+)
 from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import Room
+from requorum.facts.machine.requirements import Disk, Provisions
 from tests.unit.builders import (
     conf,
     data,
@@ -31,6 +39,8 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.etcd import units
+from tests.unit.runtimes.test_data_only import in_container
 
 GIB = 1 << 30
 
@@ -212,3 +222,95 @@ def test_run_interrupted_after_forcing_resumes_despite_nospace(
     host = facts(0, api=full, processes=(process(forced=forced),), marker=recovery_marker())
     found = diagnose(inventory(1), survey(replace(host, forced_by=recovery_marker() if remembered else None)))
     assert (found.verdict, found.may_continue) == (verdict, remembered)
+
+
+@pytest.mark.parametrize(
+    ("mount", "wal_dir", "has_etcd_files"),
+    [
+        ("member/snap", "member/wal", True),
+        ("member", "wal", True),
+        ("wal", "wal", True),
+        ("fast", "fast/wal", True),
+        ("member.bak", "member/wal", False),
+        ("wal-copies", "wal", False),
+    ],
+)
+def test_a_mount_with_etcds_files_is_copied_before_it_is_unmounted(mount, wal_dir, has_etcd_files):
+    """A plain unmount would take the database or the WAL away from the member."""
+    host = replace(
+        stopped(1),
+        conf=conf(1, ETCD_WAL_DIR=f"/var/lib/etcd/{wal_dir}"),
+        machine=machine(1, mounted_within=(f"/var/lib/etcd/{mount}",)),
+    )
+    snapshot_problems = check_room_for_snapshot(host, 20480, is_staged=True)
+    for [problem] in (check_capacity(host, leaderless(0)), check_room_for_bump(host), snapshot_problems):
+        assert (problem.code, problem.host) == ("data-nested-mount", host.name)
+        assert (f"cp -aT /var/lib/etcd/{mount} " in problem.remedy) == has_etcd_files
+
+
+DATABASE, USED = 10_000_000, 100_000_000
+
+
+def with_free_bytes(host, free):
+    """Return the host with its data and its backups on one file system."""
+    disks = tuple(Disk(kind, 1, 0, Room(free)) for kind in ("data", "backup"))
+    return replace(host, machine=replace(host.machine, data_used=USED, data_free=free, provisions=Provisions(disks)))
+
+
+def assert_needs(check, host, needed):
+    assert check(with_free_bytes(host, needed)) == []
+    assert [problem.code for problem in check(with_free_bytes(host, needed - 1))] == ["data-no-space"]
+
+
+@pytest.mark.parametrize(("marker", "backup"), [(None, USED), (recovery_marker(), 0)], ids=["first run", "resumed"])
+def test_a_bump_needs_room_for_the_backup_a_snapshot_and_the_copy(marker, backup):
+    survivor = of_size(DATABASE, leaderless(0, marker=marker))
+    assert_needs(check_room_for_bump, survivor, backup + DATABASE + USED + SEGMENT)
+
+
+@pytest.mark.parametrize(
+    ("joiner", "backup"),
+    [
+        (stopped(1), USED),
+        (replace(emptied(1), db_only_revision=50), USED),
+        (emptied(1), 0),
+        (stopped(1, marker=recovery_marker()), 0),
+    ],
+    ids=["data", "database without a WAL", "emptied", "resumed"],
+)
+def test_a_joiner_needs_room_to_back_up_what_it_has(joiner, backup):
+    survivor = of_size(DATABASE, leaderless(0))
+    assert_needs(lambda host: check_capacity(host, survivor), joiner, backup + DATABASE + 2 * SEGMENT)
+
+
+@pytest.mark.parametrize(("marker", "upload"), [(None, DATABASE), (recovery_marker(), 0)], ids=["first run", "resumed"])
+def test_a_restore_needs_room_for_the_snapshot_and_the_restored_data(marker, upload):
+    host = emptied(0, marker=marker)
+    needed = upload + DATABASE + 2 * SEGMENT
+    assert_needs(lambda host: check_room_for_snapshot(host, DATABASE, is_staged=False), host, needed)
+    assert check_room_for_snapshot(with_free_bytes(host, 0), DATABASE, is_staged=True) == []
+
+
+@pytest.mark.parametrize(("size", "codes"), [(2 * GIB - 1, []), (2 * GIB, ["quota-too-small"])])
+def test_a_snapshot_must_be_smaller_than_the_quota(size, codes):
+    assert [problem.code for problem in check_room_for_snapshot(emptied(0), size, is_staged=True)] == codes
+
+
+def test_the_advised_quota_is_set_where_the_member_reads_it():
+    text = f"{units.YAML_TEXT}quota-backend-bytes: {GIB}\n"
+    start = units.unit(f"ExecStart=/usr/bin/etcd --config-file {units.YAML}")
+    host = replace(FULL, conf=units.parsed({units.OWN: start, units.YAML: text}))
+    [problem] = check_quota(host, host)
+    assert f"to {8 * GIB} in {units.YAML}, line {len(text.splitlines())}." in problem.remedy
+    assert "daemon-reload" not in problem.remedy
+
+    host = replace(FULL, conf=units.parsed({units.OWN: units.unit(f"ExecStart=/usr/bin/etcd{units.flags()}")}))
+    [problem] = check_quota(host, host)
+    assert f"to {8 * GIB} in {units.OWN}" in problem.remedy
+    assert "systemctl daemon-reload" in problem.remedy
+
+    host = in_container(FULL)
+    [problem] = check_quota(host, host)
+    assert str(8 * GIB) in problem.remedy
+    assert "--quota SIZE" not in problem.remedy
+    assert "sed -i" not in problem.remedy

@@ -15,13 +15,15 @@ from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     ca_hosts,
     certificate_orders,
+    check_client_certificates,
 )
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
-from requorum.facts.pki.ca import Ca
+from requorum.facts.pki.ca import Ca, CaKey
 from requorum.facts.pki.certificate_requests import CertificateRequests
+from requorum.facts.pki.kubeadm_pki import API_SERVER, HEALTHCHECK, KubeadmPki
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.certificates.rules import describe_missing_ca
 from tests.unit.builders import (
@@ -291,3 +293,74 @@ def test_key_of_another_ca_does_not_count() -> None:
 def test_a_cluster_without_tls_misses_no_ca() -> None:
     urls = {"ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://a:2380", "ETCD_ADVERTISE_CLIENT_URLS": "http://a:2379"}
     assert describe_missing_ca(survey(host(1, None, ca=Ca(there=True), conf=conf(1, **urls))), name(1)) == []
+
+
+def test_a_host_without_openssl_cannot_create_its_keys():
+    assert "openssl" in problem("openssl-missing", SURVIVOR, replace(NEW, ca=Ca(has_openssl=False)))
+
+
+PKI = "/etc/kubernetes/pki/etcd"
+CA_KEY = CaKey(f"{PKI}/ca.key", public("ca"))
+FIRST_NODE = host(0, leaf(0), ca=Ca(kubeadm=KubeadmPki(PKI), keys=(CA_KEY,)))
+
+
+def node(api_server_client, trusted=CA):
+    """Return a kubeadm node whose other certificates are valid."""
+    clients = ((HEALTHCHECK, certificate("leaf")), (API_SERVER, api_server_client))
+    return host(2, leaf(2), trusted, ca=Ca(kubeadm=KubeadmPki(PKI, clients)))
+
+
+def test_a_node_gets_a_missing_client_certificate_where_kubeadm_keeps_it():
+    (order,) = orders_for(FIRST_NODE, node(b""))
+    stem = "/etc/kubernetes/pki/apiserver-etcd-client"
+    assert (order.kinds, order.problems) == ((API_SERVER,), ())
+    assert order.files == ((f"{stem}.crt", f"{stem}.key", "/etc/etcd/ca.crt"),)
+    assert order.subject(API_SERVER) == ("kube-apiserver-etcd-client", ())
+    assert order.ca_key(API_SERVER) == (CA_KEY.path, CA.decode())
+
+
+def test_a_node_without_the_ca_gets_certificates_like_kubeadms():
+    (order,) = orders_for(FIRST_NODE, node(certificate("leaf"), trusted=None))
+    assert (order.kinds, order.trusted) == (("server", "peer"), (("/etc/etcd/ca.crt", CA.decode()),))
+    assert order.subject("server") == ("m2", ("IP:10.0.0.12", "IP:127.0.0.1", "IP:::1", "DNS:m2", "DNS:localhost"))
+
+
+@pytest.mark.parametrize(
+    ("client", "is_usable"),
+    [(certificate("leaf"), True), (certificate("leaf", "other"), False), (EXPIRED, False), (b"damaged", False)],
+    ids=["valid", "other CA", "expired", "damaged"],
+)
+def test_a_client_certificate_is_replaced_only_on_request_and_if_etcd_would_reject_it(client, is_usable):
+    assert orders_for(FIRST_NODE, node(client)) == []
+    orders = orders_for(FIRST_NODE, node(client), reissue=True)
+    assert [order.kinds for order in orders] == ([] if is_usable else [(API_SERVER,)])
+
+
+@pytest.mark.parametrize(
+    ("client", "codes"),
+    [
+        (certificate("leaf", begins=NOW, days=31), []),
+        (certificate("leaf", begins=NOW, days=30), ["certificate-expiring"]),
+        (EXPIRED, ["certificate-expired"]),
+        (b"", ["certificate-unreadable"]),
+    ],
+    ids=["valid", "expiring", "expired", "missing"],
+)
+def test_a_client_certificate_that_will_not_last_is_reported(client, codes):
+    problems = check_client_certificates(node(client), days=30)
+    assert [(problem.code, problem.host) for problem in problems] == [(code, name(2)) for code in codes]
+    assert all("/etc/kubernetes/pki/apiserver-etcd-client.crt" in problem.summary for problem in problems)
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ({"has_openssl": False}, "openssl command is not installed"),
+        ({"keys": (replace(CA_KEY, public=b""),)}, "has a passphrase or is damaged"),
+        ({"keys": (replace(CA_KEY, public=public("other")),)}, "is not the certificate of"),
+        ({"keys": (replace(CA_KEY, path="/etc/etcd/peer.key"),)}, "self-signed"),
+    ],
+)
+def test_a_key_that_cannot_sign_for_the_cluster_is_not_used(fault, expected):
+    survivor = replace(FIRST_NODE, ca=replace(FIRST_NODE.ca, **fault))
+    assert expected in problem("ca-unavailable", survivor, NEW)

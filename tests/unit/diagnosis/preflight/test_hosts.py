@@ -10,6 +10,7 @@ import pytest
 
 from requorum.diagnosis.preflight.hosts import (
     check_backup_not_shared,
+    check_can_back_up,
     check_forceable,
     check_host,
     check_joinable,
@@ -444,3 +445,34 @@ def test_a_read_only_file_system_points_to_the_kernels_log(read_only: tuple[str,
     [problem] = check_host(host, BACKUP)
     assert ("dmesg" in problem.remedy) == bool(read_only)
     assert ("chattr" in problem.remedy) != bool(read_only)
+
+
+def test_a_yaml_file_whose_settings_were_read_is_supported():
+    start = units.unit(f"ExecStart=/usr/bin/etcd --config-file {units.YAML}")
+    config = units.parsed({units.OWN: start, units.YAML: units.YAML_TEXT})
+    running = replace(process(), argv=("etcd", "--config-file", units.YAML))
+    assert check_host(replace(healthy(0), conf=config, processes=(running,)), BACKUP) == []
+
+
+@pytest.mark.parametrize(("seconds", "is_refused"), [(5, False), (-5, False), (6, True), (-6, True)])
+def test_a_joiners_clock_may_differ_by_five_seconds(seconds, is_refused):
+    host = replace(emptied(1), machine=machine(1, clock=FIT.machine.clock + seconds))
+    remedies = [(problem.code, problem.remedy) for problem in check_joinable(host, healthy(0), ())]
+    assert remedies == [("clock-skew", "Synchronize the two clocks.")] * is_refused
+
+
+@pytest.mark.parametrize(
+    ("fault", "fetches", "codes"),
+    [
+        ({}, True, []),
+        ({"uid": 1000}, False, ["not-root"]),
+        ({"backup_inside": "/srv/etcd"}, False, ["backup-inside-data"]),
+        ({"backup_free": 1_999_999}, False, ["backup-no-space"]),
+        ({"missing": ("tar",)}, True, ["programs-missing"]),
+        ({"missing": ("tar", "unshare")}, False, []),
+    ],
+)
+def test_a_member_that_is_left_alone_must_allow_a_backup(fault, fetches, codes):
+    host = replace(healthy(0), machine=machine(0, **fault))
+    problems = check_can_back_up(host, BACKUP, fetches=fetches)
+    assert [(problem.code, problem.host) for problem in problems] == [(code, host.name) for code in codes]

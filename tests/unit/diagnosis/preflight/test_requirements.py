@@ -180,3 +180,10 @@ def test_a_joiner_may_reach_its_data_through_a_group(disk: Path, owner: str, exp
     subprocess.run(["install", "-d", "-o", owner, wal.parent, wal], check=True)
     host = having(stopped(1), wrong_owner=str(data), provisions=probed(data, wal))
     assert codes(check_storage(host, SURVIVOR, keeps_data=True)) == expected
+
+
+def test_a_shared_directory_above_the_data_must_be_opened_by_the_operator():
+    host = having(stopped(1), provisions=Provisions(denied=(Denied("/srv", "parent", is_dedicated=False),)))
+    [problem] = check_storage(host, SURVIVOR, keeps_data=True)
+    assert (problem.code, problem.host) == ("data-permissions", host.name)
+    assert "chmod a+x /srv" in problem.remedy

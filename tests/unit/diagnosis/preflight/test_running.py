@@ -6,10 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem
+from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem, would_restart_unchanged
+from requorum.etcd.storage.data_dir import Crash
 from requorum.facts.machine.process import OpenFile, Process
 from requorum.facts.machine.running import FailedUrl, RunningEtcd
+from requorum.facts.network.addresses import Move
 from requorum.facts.network.peers import Link, Outcome
+from requorum.facts.pki.certificates import Certificates
 from requorum.facts.state.service_log import parse_errors
 from tests.unit import builders
 
@@ -23,6 +26,10 @@ from tests.unit import builders
         ("192.0.2.1", {"HTTPS_PROXY": "proxy:3128", "NO_PROXY": "localhost, 192.0.2.0/24"}, False),
         ("a.example.com", {"HTTPS_PROXY": "proxy:3128", "NO_PROXY": ".example.com"}, False),
         ("a.example.com", {"HTTPS_PROXY": "proxy:3128", "NO_PROXY": "ample.com"}, True),
+        ("a.example.com", {"HTTPS_PROXY": "proxy:3128", "NO_PROXY": "*"}, False),
+        ("a.example.com", {"HTTPS_PROXY": "proxy:3128", "no_proxy": "A.example.com:2380"}, False),
+        ("a.example.com", {"HTTPS_PROXY": "proxy:3128", "NO_PROXY": "a.example.com:2379"}, True),
+        ("localhost", {"HTTPS_PROXY": "proxy:3128"}, False),
     ],
 )
 def test_a_proxy_is_named_only_if_it_applies_to_a_peer(host, environment, is_blamed):
@@ -80,3 +87,75 @@ def test_repeated_errors_are_quoted_once():
 def test_quoted_errors_have_no_password(address):
     (error,) = parse_errors(logged((10, f'invalid proxy address "{address}"')))
     assert "hunter2" not in error
+
+
+MEMBER = builders.leaderless(0)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"unit": builders.unit(forced=True)},
+        {"unit": builders.unit(fenced=True)},
+        {"unit": builders.unit(load="masked")},
+        {"unit": replace(builders.unit(), forces=("/etc/etcd/etcd.conf",))},
+        {"data": replace(MEMBER.data, crash=Crash("panic: freepages"))},
+        {"data": replace(MEMBER.data, error="the WAL is damaged")},
+        {"move": Move(("10.0.0.10",), "10.0.1.10", MEMBER.conf)},
+        {"machine": builders.machine(0, wrong_owner="/var/lib/etcd/member")},
+    ],
+    ids=["our force", "fenced", "masked", "manual force", "crash", "damaged", "moved", "wrong owner"],
+)
+def test_a_member_that_would_not_come_back_unchanged_is_not_restarted(changes):
+    member = replace(MEMBER, **changes)
+    assert not would_restart_unchanged(member)
+    assert (
+        "restart"
+        not in unknown_cause_problem([builders.leaderless(1), member], has_quorum=False, may_restart=True).remedy
+    )
+
+
+def test_data_that_keeps_changing_does_not_prevent_a_restart():
+    assert would_restart_unchanged(replace(MEMBER, data=replace(MEMBER.data, error="it keeps changing", busy=True)))
+
+
+@pytest.mark.parametrize(("started_with", "is_named"), [("m0", False), ("old", True)])
+def test_a_setting_that_a_restart_would_change_is_named(started_with, is_named):
+    member = replace(MEMBER, processes=(replace(builders.process(), environ={"ETCD_NAME": started_with}),))
+    summary = unknown_cause_problem([member], has_quorum=True, may_restart=True).summary
+    assert ("than its configuration has now for: name." in summary) == is_named
+
+
+def test_the_limits_and_variables_of_the_process_are_shown():
+    member = replace(MEMBER, running=RunningEtcd(limits=("cpu.max 1000 100000",), environment={"GOMAXPROCS": "1"}))
+    summary = unknown_cause_problem([member], has_quorum=True, may_restart=True).summary
+    assert "cpu.max 1000 100000" in summary
+    assert "GOMAXPROCS=1" in summary
+
+
+@pytest.mark.parametrize("shown_by", ["serving_urls", "committing_urls"])
+def test_a_member_of_a_quorum_is_not_described_as_leaderless(shown_by):
+    member = replace(MEMBER, running=RunningEtcd(**{shown_by: ("http://127.0.0.1:2379",)}))
+    summary = unknown_cause_problem([member], has_quorum=True, may_restart=True).summary
+    assert "It is part of a quorum" in summary
+    assert "http://127.0.0.1:2379" in summary
+
+
+@pytest.mark.parametrize(
+    ("outcome", "reason", "expected"),
+    [
+        (Outcome.ANSWERED, "", "it accepts connections"),
+        (Outcome.REJECTED, "bad certificate", "rejected (bad certificate)"),
+    ],
+)
+def test_a_failed_client_url_of_a_quorum_is_named_with_its_result(outcome, reason, expected):
+    failed = FailedUrl(builders.client(0), outcome, reason)
+    running = RunningEtcd(serving_urls=("http://127.0.0.1:2379",), failed_urls=(failed,))
+    [problem] = check_process(replace(MEMBER, running=running), may_restart=True)
+    assert problem.code == "client-url-not-serving"
+    assert f"{failed.url}: {expected}" in problem.summary
+
+
+def test_tls_files_that_the_process_has_not_loaded_are_the_cause():
+    member = replace(MEMBER, running=RunningEtcd(), certificates=Certificates((), rejected=("peer",)))
+    assert [problem.code for problem in check_process(member, may_restart=True)] == ["certificate-not-loaded"]

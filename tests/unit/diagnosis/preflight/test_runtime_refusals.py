@@ -70,3 +70,9 @@ def test_unrelated_containerized_etcd_is_ignored(groups: list[str]) -> None:
 
 def runtime_obstacles(host):
     return host.advisor.obstacles(host)
+
+
+@pytest.mark.parametrize(("declared", "codes"), [("auto", []), ("service", []), ("static-pod", ["runtime-mismatch"])])
+def test_a_declared_runtime_must_be_the_one_that_was_found(declared, codes):
+    problems = runtime_conflicts([facts(0)], declared)
+    assert [(problem.code, problem.host) for problem in problems] == [(code, name(0)) for code in codes]
