@@ -9,10 +9,10 @@ import pytest
 from requorum.diagnosis.assessment.histories import are_contradictory, group_by_history, has_history, is_contained
 from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.etcd.bump import MARGIN
-from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.fork import Fork, Writes
-from tests.unit.builders import data, healthy, members, name, names, node, peer, stopped
+from tests.unit.builders import data, healthy, members, name, names, node, peer, recovery_marker, stopped
 
 SAMPLES = {80: (2, 7)}
 
@@ -162,3 +162,26 @@ def test_only_a_member_that_bootstrapped_it_has_an_empty_control_plane(n, expect
     added = ConfChange(1, "add", node(0), "m0", (peer(0),), term=1), ConfChange(20, "add", node(1), "m1", (peer(1),), 2)
     on_disk = replace(data(n, changes=added), is_bare_control_plane=True)
     assert is_empty_control_plane(stopped(n, on_disk)) is expected
+
+
+def test_history_is_led_by_the_member_whose_data_can_be_trusted_most():
+    half_forced = at(1, 100, last=(9, 101), changes=(forced_removal(0, 101),))
+    hosts = [at(0, 100, last=(2, 120), error="bad"), half_forced, at(2, 100)]
+    grouped = [facts.name for history in group_by_history(hosts) for facts in history.hosts]
+    assert tuple(grouped) == names(2, 1, 0)
+    assert group_by_history([at(0, 100, last=(2, 120)), healthy(1)])[0].hosts[0].name == name(1)
+
+
+@pytest.mark.parametrize(
+    ("first", "histories"),
+    [
+        (at(0, 110, listed=members(0), changes=(forced_removal(1, 101),)), 2),
+        (restored(at(0, 110, listed=members(0))), 2),
+        (restored(at(0, 110)), 1),
+        (at(0, 110, listed=members(0)), 1),
+        (replace(at(0, 110, listed=members(0), changes=(forced_removal(1, 101),)), forced_by=recovery_marker()), 1),
+    ],
+    ids=["forced by hand", "restored by hand", "still listed", "removed by a quorum", "forced by a recovery"],
+)
+def test_unreadable_member_is_another_history_if_it_was_dropped_by_hand(first, histories):
+    assert len(group_by_history([first, stopped(1, unreadable("bad checksum"))])) == histories

@@ -157,6 +157,7 @@ def test_revisions_limit_the_loss_only_if_the_damaged_database_is_ahead(member, 
 def test_writes_that_the_damaged_database_has_not_applied_are_counted_too(index, mentions_wal):
     [excess] = excess_of(healthy(0), damaged(50, index, fork=COMMITTED), compare=lambda *_: Shortfall(count=1))
     assert ("2 writes that only the WAL" in excess.loss) is mentions_wal
+    assert len(excess.loss.splitlines()) == 1 + mentions_wal, "the keys in the database are counted either way"
 
 
 @pytest.mark.parametrize(
@@ -175,6 +176,7 @@ def test_salvage_is_recommended_unless_it_loses_as_much(kept, member, has_opposi
     problem = ask_about_excess(excess_of(kept, member), inventory())
     assert problem.decisions == recommended
     assert (f"Keeping {name(2)} loses" in problem.summary) is has_opposite_loss
+    assert ("only one of the two histories can be kept" in problem.summary) is has_opposite_loss
 
 
 def test_keys_that_only_the_quorum_has_are_a_loss_of_the_salvage():

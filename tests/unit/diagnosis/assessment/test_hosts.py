@@ -6,10 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.hosts import Standing, assess_hosts, find_sound
+from requorum.diagnosis.assessment.histories import History
+from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Standing, assess_hosts, find_sound, note_interference
+from requorum.diagnosis.assessment.selection import Selection
 from requorum.diagnosis.survivor import candidates
 from requorum.etcd.storage.data_dir import Crash, unreadable
-from tests.unit.builders import data, emptied, healthy, inventory, members, stopped, survey
+from tests.unit.builders import data, emptied, healthy, inventory, leaderless, members, stopped, survey
+from tests.unit.diagnosis.choices import decided, keeping
 
 SAMPLES = {80: (2, 7)}
 QUORUM = (healthy(0), healthy(1))
@@ -90,3 +93,15 @@ def test_newest_data_is_not_blamed_when_stopped_peers_contradict_it(others, end,
 @pytest.mark.parametrize("on_disk", [damaged(), replace(data(2), crash=Crash("panic: bad checksum"))])
 def test_replacement_is_explained_with_the_error(on_disk):
     assert "ad checksum" in str(assess(QUORUM, on_disk))
+
+
+def test_discarded_history_is_called_bootstrapped_only_if_it_is():
+    found = decided(survey(*QUORUM, stopped(2, data(2, cluster=7))), keeping(0))
+    assert [assessment.reason for assessment in found.having(Standing.APART)] == [OTHER_HISTORY]
+
+
+@pytest.mark.parametrize(("copy", "expected"), [(leaderless(2, data(1)), True), (stopped(2, data(1)), False)])
+def test_running_copy_of_a_member_disturbs_the_members_that_do_not_serve(copy, expected):
+    kept = leaderless(0), leaderless(1)
+    noted = note_interference(survey(*kept, copy), Selection(History(kept), settled=(copy,)))
+    assert [noted[facts.name].is_disturbed for facts in kept] == [expected, expected]

@@ -6,8 +6,20 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.rejoined import find_rejoined_voters
-from tests.unit.builders import FIVE, data, members, name, names, recovery_marker, stopped
+from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
+from tests.unit.builders import (
+    CRASHED,
+    FIVE,
+    STARTING,
+    data,
+    emptied,
+    machine,
+    members,
+    name,
+    names,
+    recovery_marker,
+    stopped,
+)
 from tests.unit.diagnosis.assessment.test_kubeadm_nodes import kubeadm
 
 SAMPLES = {80: (2, 7)}
@@ -57,3 +69,9 @@ def test_voters_that_need_the_survivor_for_a_quorum_are_found(hosts, rejoined):
 )
 def test_any_other_quorum_is_not_given_up(hosts):
     assert find_rejoined_voters(hosts) is None
+
+
+@pytest.mark.parametrize(("state", "expected"), [(STARTING, True), (CRASHED, False)])
+def test_node_that_has_created_its_directory_is_about_to_serve_only_while_etcd_runs(state, expected):
+    facts = replace(emptied(2, state), machine=machine(2, has_wal=False, data_entries=("member",)))
+    assert is_about_to_serve(kubeadm(facts), voters=3) is expected
