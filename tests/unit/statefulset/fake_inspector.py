@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from requorum.decisions import UNDECIDED, Decisions
@@ -62,6 +62,7 @@ class FakeInspector:
         return self._compare(name, serving.name)
 
     def shares_wal(self, name: str, other: str) -> bool | None:
+        assert other in self.contents
         return (name in self.other_wal) == (other in self.other_wal)
 
     def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
@@ -92,7 +93,8 @@ class FakeInspector:
 
     def login(self, name: str, *, with_password: bool) -> Login:
         assert name in self._read
-        return self.credentials or Login()
+        login = self.credentials or Login()
+        return login if with_password else replace(login, user="", password=b"")
 
     def identify_request(self) -> str:
         return self.request

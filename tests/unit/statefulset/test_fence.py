@@ -210,3 +210,9 @@ def test_the_risks_of_an_old_member_inside_the_range_are_stated(data_dir, may_er
     assert "can start etcd-1 again, but the old members have no quorum" in description
     assert "stale data" in description
     assert ("may erase the data of etcd-1" in description) == may_erase
+
+
+def test_a_resumed_recovery_does_not_give_up_a_member_that_it_has_not_fenced():
+    cluster = replace(fenced(absent(0), unreachable(1), unreachable(2)), marker=marker())
+    work = work_of(diagnose(cluster, {0: ALONE}))
+    assert (work.start, work.lost) == (("etcd-0",), TWO.pods)

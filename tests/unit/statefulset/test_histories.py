@@ -159,3 +159,10 @@ def test_a_rebuild_clears_the_corrupt_alarm_unasked_only_if_the_keys_are_the_sam
     monkeypatch.setattr(FakeInspector, "compare_keys", lambda self, kept, other: loss)
     diagnosis = diagnose(all_killed(alarm("CORRUPT")), volumes_with("CORRUPT"))
     assert [problem.code for problem in diagnosis.problems] == (["split-history"] if difference else [])
+
+
+def test_the_operator_is_told_how_many_keys_each_history_has():
+    volumes = {0: volume(0, key_count=3), 1: volume(1, key_count=3), 2: volume(2, key_count=90)}
+    summary = refusal(diagnose(STOPPED, volumes, other_history=("etcd-2",)), "split-history").summary
+    assert "etcd-0: revision 400, 3 keys" in summary
+    assert "etcd-2: revision 400, 90 keys" in summary

@@ -24,6 +24,8 @@ from requorum.statefulset.examination import describe_replica
 from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.causes import not_mounted
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
 from requorum.statefulset.rules.login import check_restored_login
 from requorum.statefulset.rules.work import Forecast
@@ -234,3 +236,21 @@ def test_a_rebuild_needs_a_certificate_that_etcd_accepts_even_without_users(pem,
 def test_the_advice_fits_the_reason_why_a_member_cannot_be_asked(obstacle, advice):
     cluster = survey(serving(0), serving(1), absent(2, pod=pod(2), obstacle=obstacle))
     assert advice in refusal(diagnose(cluster), "member-not-asked").remedy
+
+
+def test_an_emptied_member_is_replaced_although_it_cannot_be_asked():
+    cluster = survey(serving(0), serving(1), absent(2, pod=pod(2), obstacle=Obstacle.LOGIN))
+    assert work_of(diagnose(cluster, {2: EMPTY})).replaced == ("etcd-2",)
+
+
+@pytest.mark.parametrize(
+    "obstacles",
+    [[Obstacle.EXEC] * 3, [Obstacle.LOGIN, None, None]],
+    ids=["no command runs anywhere", "etcd has answered"],
+)
+def test_a_member_is_not_offered_as_lost_unless_its_own_node_is_at_fault(obstacles):
+    replicas = [absent(number, pod=pod(number), obstacle=obstacle) for number, obstacle in enumerate(obstacles)]
+    unread = {number: Volume(obstacle=not_mounted(f"etcd-{number}", "No reader starts.", "")) for number in range(3)}
+    diagnosis = diagnose(survey(*replicas), unread)
+    assert not diagnosis.may_continue
+    assert not any("--lost" in problem.remedy for problem in diagnosis.problems)

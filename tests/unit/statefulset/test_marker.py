@@ -90,10 +90,13 @@ def test_a_rebuild_is_resumed_with_its_token_even_if_the_volumes_look_intact(sta
     assert work.rebuild.token == "requorum-r1"
     assert work.rebuild.stage == stage
     assert work.start == PODS
+    assert (work.forecast is not None) == (stage == "stopping"), "until data is installed, its loss is judged again"
 
 
 def test_restored_members_that_serve_are_not_stopped_again():
-    work = work_of(diagnose(survey(serving(0), serving(1), held(2), marker=rebuilding("starting"))))
+    diagnosis = diagnose(survey(serving(0), serving(1), held(2), marker=rebuilding("starting")))
+    work = work_of(diagnosis)
+    assert diagnosis.verdict is Verdict.UNFINISHED
     assert not work.stops_all
     assert work.restarted == ("etcd-2",)
 

@@ -180,9 +180,11 @@ def test_no_majority_is_counted_while_the_member_list_may_be_changing():
     assert work_of(diagnose(STOPPED, {1: volume(1, is_changing_members=True)})).stops_all
 
 
-def test_data_from_another_namespace_is_rebuilt_with_the_new_peer_urls():
+@pytest.mark.parametrize("emptied", [{}, {2: EMPTY}], ids=["three", "two"])
+def test_data_from_another_namespace_is_rebuilt_with_the_new_peer_urls(emptied):
     members = tuple(replace(listed, peer_urls=(f"http://{listed.name}.old:2380",)) for listed in volume(0).members)
-    assert work_of(diagnose(STOPPED, {number: volume(number, members=members) for number in range(3)})).stops_all
+    volumes = {number: volume(number, members=members) for number in range(3)}
+    assert work_of(diagnose(STOPPED, volumes | emptied)).stops_all
 
 
 @pytest.mark.parametrize("emptied", [{}, TWO_EMPTY], ids=["start", "rebuild"])

@@ -16,6 +16,7 @@ from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.work import Work
 from tests.unit.statefulset.builders import (
+    ARGUMENTS,
     CLUSTER_ID,
     EMPTY,
     PODS,
@@ -159,7 +160,9 @@ def test_a_member_that_crashes_on_data_without_a_visible_fault_is_replaced():
 def test_a_member_that_fails_for_an_unknown_reason_is_replaced_only_on_request():
     refusal(diagnose(ONE_DOWN), "member-exits")
     diagnosis = diagnose(ONE_DOWN, decisions=Decisions(replace=("etcd-2",)))
-    assert work_of(diagnosis).replaced == ("etcd-2",)
+    assert [(replacement.pod, replacement.old_id) for replacement in work_of(diagnosis).replacements] == [
+        ("etcd-2", "a2")
+    ]
     assert diagnosis.loss.startswith("None")
 
 
@@ -182,8 +185,9 @@ def test_the_loss_of_a_member_without_a_pod_is_unknown():
     refusal(diagnose(cluster, decisions=Decisions(lost=("a4",))), "member-not-in-inventory")
 
 
-def test_a_member_is_not_offered_as_lost_if_it_may_be_that_of_a_failed_pod():
-    opaque = workload(command=["/entrypoint"], args=[])
+@pytest.mark.parametrize("known", [ARGUMENTS[:2], ARGUMENTS[1:]], ids=["no peer URL", "no name"])
+def test_a_member_is_not_offered_as_lost_if_it_may_be_that_of_a_failed_pod(known):
+    opaque = workload(command=["/entrypoint"], args=known)
     faults = find_faults(survey(serving(0, opaque), serving(1, opaque), crashing(2, opaque), of=opaque))
     assert "config-setting-missing" not in [problem.code for problem in faults], "its peer URL has the pod's name"
     by_address = MemberList(
