@@ -22,13 +22,18 @@ SAMPLED = ("requorum/diagnosis", "requorum/statefulset/rules")
 JUDGES = (
     "tests/unit/diagnosis",
     "tests/unit/engine",
+    "tests/unit/facts",
+    "tests/unit/platforms",
+    "tests/unit/plugin/output",
     "tests/unit/procedures",
+    "tests/unit/runtimes",
     "tests/unit/safeguards",
     "tests/unit/salvage",
     "tests/unit/statefulset",
     "tests/unit/test_advice_gate.py",
     "tests/unit/test_consent.py",
     "tests/unit/test_decisions.py",
+    "tests/unit/test_early_changes.py",
     "tests/unit/test_released_observations.py",
 )
 """The quick tests in these places judge the mutants."""
