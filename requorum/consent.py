@@ -37,23 +37,26 @@ class LossKind(Enum):
     OTHER_HISTORY = Needs("Writes that only another history on hosts has", flags_or_keys=_BOTH)
     # Released versions have not asked for `--accept-loss` here. The confirmation shows the loss.
     OTHER_HISTORY_IN_STATEFULSET = Needs(
-        "Writes that only another history in a StatefulSet has", flags=_SURVIVOR, or_remembered=True
+        "Writes that only another history or a damaged member in a StatefulSet has", flags=_SURVIVOR, or_remembered=True
     )
     UNRELATED_CLUSTER = Needs("A stopped, unrelated cluster that `--replace` does not name", flags=_ACCEPT_LOSS)
     NEWER_WAL = Needs("Writes of a member that has more data than the survivor", flags_or_keys=_BOTH)
     UNVERIFIED_VOTER = Needs("Writes of an added member that may have started after all", flags_or_keys=_BOTH)
     DIVERGED_MEMBER = Needs("Writes of a member that differs from those that stay", flags_or_keys=_ACCEPT_LOSS)
-    DAMAGED_MEMBER = Needs("Readable writes that only a damaged member has", flags=_ACCEPT_LOSS, or_remembered=True)
+    DAMAGED_MEMBER = Needs(
+        "Readable writes that only a damaged member on a host has", flags=_ACCEPT_LOSS, or_remembered=True
+    )
     UNREADABLE_DATA = Needs("Unreadable data that may have the only copy of a write", flags=_BOTH)
     MISPLACED_DATA = Needs("Data outside the data directory", flags=_BOTH)
     OPEN_FILES = Needs("Data that only a running etcd has, because its files were deleted", flags=_ACCEPT_LOSS)
-    EARLIER_SURVIVOR = Needs("The history of an earlier recovery's survivor", flags=_ACCEPT_LOSS)
+    EARLIER_SURVIVOR = Needs("Another history, if an earlier recovery has forced it", flags=_ACCEPT_LOSS)
     OTHER_RECOVERY = Needs("One of two unfinished recoveries, if neither has forced a member", flags=_SURVIVOR)
     OTHER_FORCED_RECOVERY = Needs("One of two unfinished recoveries, after a forced start", flags=_BOTH)
     ORIGINAL_DATA = Needs(
         "The members' data, in favour of copied, misplaced, damaged, bootstrapped or discarded data", flags=_SURVIVOR
     )
     INTACT_MAJORITY = Needs("A majority that has its data, in favour of a forced start", flags=_SURVIVOR)
+    SERVING_MAJORITY = Needs("A serving majority, while it is replaced beside the survivor", flags_or_keys=_SURVIVOR)
     CORRUPT_ALARM = Needs("The CORRUPT alarm, if no other member can be compared", flags_or_keys=_SURVIVOR)
     INELIGIBLE_SURVIVOR = Needs(
         "A named survivor that cannot be forced, in favour of a member with all its data",

@@ -135,7 +135,7 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
 
 
 def find_misplaced_data(
-    emptied: Iterable[HostFacts], inventory: Inventory, kept: Sequence[HostFacts], revision: int = 0
+    emptied: Sequence[HostFacts], inventory: Inventory, kept: Sequence[HostFacts], revision: int = 0
 ) -> list[Problem]:
     """Return the emptied hosts that have something which may be newer than `revision`, unless its loss is accepted.
 
@@ -145,7 +145,8 @@ def find_misplaced_data(
     if revision and inventory.consent.allows(LossKind.MISPLACED_DATA):
         return []
     problems = []
-    path, keep = _propose_copy(inventory, kept)
+    bootstrapped = [facts for facts in emptied if not is_empty_host(facts)]
+    path, keep = _propose_copy(inventory, kept, bootstrapped)
     for facts in emptied:
         if not inventory.consent.is_lost(facts.name) and _may_have_newer_data(facts, revision):
             summary, remedy = _explain(facts, revision)
@@ -245,8 +246,13 @@ def _last_index(data: DataDir) -> int:
     return max(data.log.last_index if data.log else 0, data.consistent_index or 0)
 
 
-def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[str, Decisions]:
-    """Return the copy that is ahead of every member's data, with the flags that keep it. Both are empty if there is none."""
+def _propose_copy(
+    inventory: Inventory, reached: Sequence[HostFacts], bootstrapped: Sequence[HostFacts]
+) -> tuple[str, Decisions]:
+    """Return the copy that is ahead of every member's data, with the flags that keep it. Both are empty if there is none.
+
+    No flag puts a copy back on a host that has `bootstrapped` another cluster, so the proposed one must include those.
+    """
     hosts = [facts for facts in reached if not inventory.consent.is_lost(facts.name)]
     if _chosen_host(inventory) or not (copies := _own_copies(hosts)):
         return "", Decisions()
@@ -258,7 +264,9 @@ def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[s
         is_earlier = (data.last or (0, 0)) <= best.last if best.last else _last_index(data) <= _last_index(best)
         return is_earlier and (best.revision is None or (data.revision or 0) <= best.revision)
 
-    if not all(f.data.error or is_included(f.data) for f in reached if f.data and not is_empty_host(f)):
+    rivals = [f.data for f in reached if f.data and not f.data.error and not is_empty_host(f)]
+    rivals += [copy.data for facts in bootstrapped for copy in (*facts.nearby_data, *facts.left_behind)]
+    if not all(map(is_included, rivals)):
         return "", Decisions()
     newest = [copy for facts in hosts if facts.name == name for copy in facts.nearby_data if copy.folder == path]
     has_member_data = any(facts.data and not is_empty_host(facts) for facts in reached)
@@ -300,6 +308,11 @@ def _explain(facts: HostFacts, revision: int) -> tuple[str, str]:
         summary = " ".join([summary, *map(describe_extra_writes, facts.left_behind)])
         if set(facts.machine.nearby_data) & set(facts.machine.volume_data):
             summary += f" {OTHER_VOLUME}"
+        if not is_empty_host(facts):
+            return (
+                summary,
+                "If you need that data, stop etcd there, move the present `member` directory aside, and rerun.",
+            )
         if _own_copies([facts]):
             return summary, f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
         if any(copy.data.unread for copy in facts.nearby_data):

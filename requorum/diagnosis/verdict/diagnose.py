@@ -1,7 +1,8 @@
 """Turn a survey into a verdict, a survivor and a role for each host.
 
-Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
-host that might have newer data was either read or declared lost. Whatever cannot be established is refused.
+Invariant: a new cluster is forced only if every host that might have newer data was either read or declared lost, and
+too few voters have their data to form a quorum. Whatever cannot be established is refused. A majority is forced in only
+two cases: `--survivor` asks for it because a start cannot help, or it has a quorum only through emptied voters.
 
 The survivor is chosen in three steps. Each keeps the most data, unless `consent` shows that the operator wants otherwise.
 
@@ -11,8 +12,9 @@ The survivor is chosen in three steps. Each keeps the most data, unless `consent
    it, it differs from that of a serving majority, or `--replace` names them. If a member that cannot start has writes that
    the others lack, the operator must choose between a salvage and their loss.
 3. If the other voters serve, or are a majority that can be started, all of them keep their data. The survivor is then only
-   the host through which the cluster is managed. Otherwise `diagnosis.survivor` chooses the voter with the newest WAL,
-   or the named one, and a new cluster is forced from it. If the newest data cannot be forced, it asks for a salvage.
+   the host through which the cluster is managed: that of an unfinished recovery, the leader, or the first to be started.
+   Otherwise `diagnosis.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
+   from it. If the newest data cannot be forced, it asks for a salvage.
 
 The diagnosis does no I/O, except through `Means.compare`.
 """

@@ -294,7 +294,8 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     leaving = [facts for facts in hosts.healthy if facts.name not in staying]
     remaining = set(quorum.listed.voters) - {one.member for one in quorum.to_remove}
     can_shrink = len(staying) >= quorum_of(len(remaining))
-    if not leaving or len(staying) >= quorum.listed.quorum or (can_shrink and hosts.inventory.etcd.survivor in staying):
+    may_shrink = can_shrink and hosts.inventory.consent.allows(LossKind.SERVING_MAJORITY, naming=staying)
+    if not leaving or len(staying) >= quorum.listed.quorum or may_shrink:
         return []
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
     is_requested = any(hosts.inventory.host(facts.name).replace for facts in leaving)

@@ -14,10 +14,10 @@ LOCAL_CLIENT_URL = "http://localhost:2379"
 LOCAL_PEER_URL = "http://localhost:2380"
 PEER_URLS = "initial-advertise-peer-urls"
 IDENTITY = ("name", PEER_URLS)
+"""The settings that no two members share."""
 FORCE_TURNED_OFF = r"""force[-_]new[-_]cluster(=|["']?: *)["']?(0|f|false)\b"""
 FORCE_MENTIONED = r"""force[-_]new[-_]cluster["']?(=["']?[^"']|[^=]|$)"""
 """A line may force etcd if this matches once `FORCE_TURNED_OFF` is removed. Both are also for sed and grep. Ignore case."""
-"""The settings that no two members share."""
 TLS_FILES = ("cert-file", "key-file", "trusted-ca-file")
 
 FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")

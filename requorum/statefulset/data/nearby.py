@@ -41,7 +41,7 @@ def check_empty_members(kubectl: Kubectl, survey: Survey) -> Iterator[Problem]:
     if any(replica.revision > 1 for replica in survey.serving):
         return
     for replica in survey.serving:
-        if replica.pod is None or not replica.claims:
+        if replica.pod is None or not replica.claims or not replica.settings.data_dir.startswith("/"):
             continue
         directories = Directories.of(survey.workload, replica.name, "none")
         own = (f"{directories.data}/member/snap", directories.wal or f"{directories.data}/member/wal")

@@ -6,8 +6,10 @@ from collections.abc import Collection, Mapping
 
 from requorum.engine.launcher_scripts import rules
 from requorum.engine.launcher_scripts.shell import Effects, FileTest, Shell
+from requorum.etcd.config.values import expand_in_pod
 from requorum.problems import Problem
 from requorum.statefulset.access.pods import TemporaryPods
+from requorum.statefulset.facts.launch import read_environment
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.survey import Replica
 
@@ -16,11 +18,12 @@ def check_start_script(temporary: TemporaryPods, workload: Workload, replica: Re
     """Return a problem if a member would lose the data that it starts with. Raises RemoteError."""
     container = workload.container
     data_dir = replica.settings.data_dir
-    variables = {entry["name"]: entry["value"] for entry in container.get("env", ()) if "value" in entry}
+    variables = {"ETCD_DATA_DIR": data_dir} | read_environment(container, {"metadata.name": replica.name})
+    words = [expand_in_pod(word, variables) for word in (*container.get("command", ()), *container.get("args", ()))]
 
     def follow(files: Mapping[FileTest, bool]) -> Effects:
-        shell = Shell(data_dir, lambda path: "", files, {"ETCD_DATA_DIR": data_dir, **variables})
-        shell.run_program([*container["command"], *container.get("args", ())])
+        shell = Shell(data_dir, lambda path: "", files, variables)
+        shell.run_program(words)
         return shell.effects
 
     def test_on_volume(tests: Collection[FileTest]) -> dict[FileTest, bool]:

@@ -78,7 +78,7 @@ def _read_serialized(arguments: str) -> PodObservation:
 
 def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | None = None) -> PodObservation:
     """Return the settings with which a container starts etcd."""
-    environment = _read_environment(container, fields, inside)
+    environment = read_environment(container, fields, inside)
     has_hidden_variables = inside is None and bool(container.get("envFrom"))
     variables = frozenset(environment)
     words = [*container.get("command", ()), *container.get("args", ())]
@@ -133,14 +133,14 @@ def read_logged(start: LoggedStart) -> dict[str, str]:
 
 def expand_references(text: str, container: Json, fields: Mapping[str, str]) -> str:
     """Replace `$NAME`, `${NAME}` and `$(NAME)` with the container's variables."""
-    environment = {"hostname": fields["metadata.name"]} | _read_environment(container, fields, None)
+    environment = {"hostname": fields["metadata.name"]} | read_environment(container, fields, None)
     reference = re.compile(r"\$\((\w+)\)|\$\{(\w+)\}|\$(\w+)")
     expanded = reference.sub(lambda match: environment.get("".join(match.groups("")), UNKNOWN), text)
     return expanded.replace(_ADDRESS, POD_IP)
 
 
-def _read_environment(container: Json, fields: Mapping[str, str], inside: Inside | None) -> dict[str, str]:
-    """The container that was read may be another pod's, so its downward API is not used."""
+def read_environment(container: Json, fields: Mapping[str, str], inside: Inside | None = None) -> dict[str, str]:
+    """Return a container's variables. The one that was read may be another pod's, so its downward API is not used."""
     seen = inside.environment if inside else {}
     environment = {**seen, "HOSTNAME": fields["metadata.name"]}
     for entry in container.get("env", ()):

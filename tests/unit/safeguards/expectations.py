@@ -68,14 +68,9 @@ def rebuilds_with(data: Data) -> Expectation:
     return verify
 
 
-def never_loses(data: Data) -> Expectation:
-    """Unless the operator adds a flag, the recovery keeps this data or is refused."""
-
-    def verify(cluster: FakeCluster) -> None:
-        result = cluster.recover()
-        assert result.errors or (result.plan and result.plan.revision == data.revision()), result
-
-    return verify
+def never_loses(data: Data, pattern: str) -> Expectation:
+    """Unless the operator adds a flag, the recovery keeps this data, or is refused with a problem that matches."""
+    return refuses_unless(lambda plan: plan.revision == data.revision(), pattern)
 
 
 def keeps_serving(*, starts: tuple[str, ...] = (), replaces: tuple[str, ...] = ()) -> Expectation:

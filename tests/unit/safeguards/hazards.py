@@ -59,6 +59,7 @@ HEALTHY = (serving(), serving(), serving())
 LOST_QUORUM = (leaderless(), EMPTIED, EMPTIED)
 NO_SCRIPT_IN_KUBEADM = "expected a command that runs etcd directly"
 """Requorum refuses every script in kubeadm's manifest."""
+NEWER_DATA = "damaged-member-ahead|survivor-behind|has writes that the serving cluster lacks"
 NO_CONTAINER = "etcd runs directly on the host, so it has no file system that ends with it."
 
 
@@ -105,27 +106,37 @@ LOSE_DATA = (
     Hazard(
         "a damaged member is ahead of a quorum",
         Situation((serving(BEHIND), failing(BAD_WAL), serving(BEHIND))),
-        never_loses(CURRENT),
+        never_loses(CURRENT, NEWER_DATA),
     ),
     Hazard(
         "a damaged member that is ahead is declared lost",
         Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED), Decisions(lost=("etcd-1", "etcd-2"))),
-        never_loses(CURRENT),
+        never_loses(CURRENT, NEWER_DATA),
     ),
     Hazard(
         "an intact member that is ahead is declared lost",
         Situation((leaderless(BEHIND), stopped(), stopped(None)), Decisions(lost=("etcd-1", "etcd-2"))),
-        never_loses(CURRENT),
+        never_loses(CURRENT, NEWER_DATA),
     ),
     Hazard(
         "the chosen survivor is behind",
         Situation((stopped(BEHIND), stopped(), stopped(None)), Decisions(survivor="etcd-0")),
-        never_loses(CURRENT),
+        never_loses(CURRENT, NEWER_DATA),
+    ),
+    Hazard(
+        "a running member that is behind is chosen for a forced start",
+        Situation((leaderless(BEHIND), leaderless(), stopped(None)), Decisions(survivor="etcd-0")),
+        never_loses(CURRENT, "survivor-behind|member-not-serving"),  # A StatefulSet never forces an intact majority.
+    ),
+    Hazard(
+        "a learner is ahead of the only voter with data",
+        Situation((stopped(BEHIND), stopped(None), stopped(WITH_LEARNER))),
+        rebuilds_with(CURRENT),
     ),
     Hazard(
         "the inventory still accepts a loss from an earlier outage",
         Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED), keys={"survivor": "etcd-0", "accept_loss": True}),
-        never_loses(CURRENT),
+        never_loses(CURRENT, NEWER_DATA),
         cannot_arise={"statefulset": "Its inventory has neither key, and does not load if it is given one."},
     ),
     Hazard(

@@ -14,6 +14,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.operations.marker import marker_for
 from requorum.procedures.abort.rules import plan_rollback
 from tests.unit.builders import (
@@ -152,6 +153,20 @@ def test_the_other_rules_still_apply() -> None:
     hiding = others()[0]
     hiding = replace(hiding, machine=replace(hiding.machine, nearby_data=("/var/lib/etcd/member.bak",)))
     assert ("misplaced-data", name(1)) in codes(diagnose(ACCEPTING, survey(stopped(0, old(0)), hiding, others()[1])))
+
+
+@pytest.mark.parametrize(("end", "advised"), [(120, name(1)), (200, "")])
+def test_a_copy_is_called_the_newest_only_if_it_includes_those_beside_a_bootstrapped_cluster(end, advised) -> None:
+    def with_copy(facts: HostFacts, number: int, last: int) -> HostFacts:
+        copied = data(number, last=(2, last), commit=last, consistent=last, revision=last - 50)
+        copies = (NearbyData("/old", copied, extra=ExtraWrites(last - 100)),)
+        return replace(facts, machine=replace(facts.machine, nearby_data=("/old",)), left_behind=copies)
+
+    empty = with_copy(emptied(1), 1, 150)
+    bare = stopped(2, replace(new(2), is_bare_control_plane=True, is_kubernetes=True))
+    hosts = survey(stopped(0, old(0)), replace(empty, nearby_data=empty.left_behind), with_copy(bare, 2, end))
+    problems = [problem for problem in diagnose(inventory(), hosts).problems if problem.code == "misplaced-data"]
+    assert [problem.decisions for problem in problems] == [Decisions(survivor=advised)] * 2
 
 
 def test_survivor_is_never_started_next_to_a_member_whose_data_could_not_be_read() -> None:
