@@ -444,3 +444,17 @@ def test_no_name_is_resolved_unless_a_move_could_be_found() -> None:
     assert not names_to_resolve(stayed(0), name(0))
     assert not names_to_resolve(stopped(0), name(0))  # The host's own addresses are unknown.
     assert names_to_resolve(moved(0, edited=True), name(0)) == {name(0)}
+
+
+def test_member_that_is_also_listed_by_a_name_has_not_moved_while_that_name_fails_to_resolve():
+    urls = (f"http://{old(0)}:2380", "http://peer-0.example.com:2380")
+    listed = (replace(member(0), peer_urls=urls), member(1), member(2))
+    config = settings(0, old(0), listen="0.0.0.0", ETCD_INITIAL_ADVERTISE_PEER_URLS=",".join(urls))
+    assert located(leaderless(0, data(0, listed)), config, new(0), stalled=True).move is None
+
+
+def test_the_fault_of_a_ca_that_cannot_issue_certificates_for_the_new_address_is_named():
+    host = replace(with_tls(0, old(0)), ca=replace(SIGNS, missing=("/etc/etcd/ca/serial",)))
+    refused = verdict(host, with_tls(1, new(1)), with_tls(2, new(2)))
+    assert codes(refused) == ["certificate-lacks-new-address", "ca-unavailable"]
+    assert "/etc/etcd/ca/serial does not exist" in str(refused.problems[1])

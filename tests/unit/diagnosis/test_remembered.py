@@ -53,6 +53,7 @@ def test_an_acceptance_ends_with_its_survivor(typed):
     ("now", "applies"),
     [
         pytest.param((stopped(0), unreachable(1), emptied(2)), True, id="a host is unreachable"),
+        pytest.param((stopped(0), emptied(1), emptied(2)), True, id="a host has been emptied"),
         pytest.param((stopped(0), stopped(1, data(1, revision=51)), emptied(2)), True, id="a database has caught up"),
         pytest.param((stopped(0, data(0, revision=51)), *BEFORE[1:]), True, id="the survivor has more"),
         pytest.param((stopped(0, data(0, revision=49)), *BEFORE[1:]), False, id="the survivor has less"),

@@ -17,7 +17,7 @@ from requorum.statefulset.changes.fence import SetRange, WithdrawPod
 from requorum.statefulset.changes.marker import RemoveMarker, WriteMarker
 from requorum.statefulset.facts.fence import FENCE, Fence
 from requorum.statefulset.rules.diagnose import find_faults
-from requorum.statefulset.rules.fence import describe_fence
+from requorum.statefulset.rules.fence import describe_fence, is_earlier_cluster
 from tests.unit.statefulset.builders import (
     EMPTY,
     PLAIN,
@@ -216,3 +216,8 @@ def test_a_resumed_recovery_does_not_give_up_a_member_that_it_has_not_fenced():
     cluster = replace(fenced(absent(0), unreachable(1), unreachable(2)), marker=marker())
     work = work_of(diagnose(cluster, {0: ALONE}))
     assert (work.start, work.lost) == (("etcd-0",), TWO.pods)
+
+
+def test_a_fenced_pod_that_serves_alone_with_the_old_id_is_the_old_cluster():
+    cluster = fenced(absent(0), serving(1, listed=(1,)), absent(2), fence=replace(TWO, cluster_id="c2"), scale=3)
+    assert is_earlier_cluster(cluster, cluster.serving)

@@ -7,15 +7,18 @@ from dataclasses import replace
 
 import pytest
 
+from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.remote import RemoteError
 from requorum.statefulset.facts.marker import Rebuild, Replacement, Restored, parse_marker
 from requorum.statefulset.rules.abort import plan_rollback
+from requorum.statefulset.rules.diagnose import find_faults
 from tests.unit.statefulset.builders import (
     PLAIN,
     PODS,
     absent,
+    crashing,
     held,
     leaderless,
     marker,
@@ -184,3 +187,13 @@ def test_a_repair_is_rolled_back_without_a_promise_to_put_files_back():
     assert plan.problems == ()
     assert "get new pods" in plan.actions[0]
     assert "keep running" in plan.left[0]
+
+
+def test_restored_members_that_exit_with_intact_data_are_not_rebuilt_again():
+    refusal(diagnose(survey(*map(crashing, range(3)), marker=rebuilding("starting"))), "member-exits")
+
+
+def test_an_unfinished_recovery_is_reported_with_the_command_that_shows_the_rest():
+    [problem] = find_faults(survey(*map(serving, range(3)), marker=marker()))
+    assert problem.code == "recovery-leftover"
+    assert invocation.command("plan") in problem.remedy

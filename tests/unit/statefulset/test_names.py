@@ -12,8 +12,9 @@ from requorum.decisions import Decisions
 from requorum.statefulset.access import names
 from requorum.statefulset.access.manifests import stand_in_pod
 from requorum.statefulset.facts.objects import Pod
+from requorum.statefulset.rules.names import check_names_at_start
 from tests.unit.statefulset.builders import ARGUMENTS, EMPTY, PLAIN, absent, crashing, serving, survey, workload
-from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+from tests.unit.statefulset.fake_inspector import FakeInspector, diagnose, refusal, work_of
 
 READYZ = {"httpGet": {"path": "/readyz", "port": 2381}}
 NEEDS_QUORUM = workload(readinessProbe=READYZ)
@@ -93,3 +94,9 @@ def test_a_stand_in_is_used_only_if_every_member_is_ready(shell, fake_program, m
     temporary = SimpleNamespace(client=lambda *_: shell, stand_in=stand_in)
     error = names.look_up_pod(temporary, survey(serving(0), serving(1), third), is_ready=False)
     assert error == f"lookup {host}: no such host"
+
+
+def test_the_preflight_does_not_blame_a_service_whose_names_the_peers_do_not_use():
+    deployed = workload(args=[argument.replace(".peers", "-own") for argument in ARGUMENTS])
+    cluster = survey(*(absent(number, deployed) for number in range(3)), of=deployed)
+    assert check_names_at_start(cluster, FakeInspector({}, nameless=NO_SERVICE)) == []

@@ -69,3 +69,10 @@ def test_a_start_ends_the_alarm_unless_that_cannot_succeed():
 def test_a_rebuild_frees_space_if_its_snapshot_fills_the_quota(size, is_full):
     work = work_of(diagnose(STOPPED, {1: EMPTY, 2: EMPTY}, predicted=Forecast("the volumes", REVISION, 100, size)))
     assert (work.frees_space, work.compacts_snapshot) == (is_full, False)
+
+
+def test_the_full_quota_of_a_single_member_is_repaired_unless_the_current_keys_fill_it():
+    single = workload(spec={"replicas": 1})
+    cluster = survey(serving(0, single, listed=(0,), alarms=("alarm:NOSPACE",)), of=single)
+    assert work_of(diagnose(cluster)).frees_space
+    refusal(diagnose(cluster, {0: volume(0, voters=1, live_size=2 * GIB)}), "quota-full")

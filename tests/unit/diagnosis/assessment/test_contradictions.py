@@ -185,3 +185,18 @@ def test_history_is_led_by_the_member_whose_data_can_be_trusted_most():
 )
 def test_unreadable_member_is_another_history_if_it_was_dropped_by_hand(first, histories):
     assert len(group_by_history([first, stopped(1, unreadable("bad checksum"))])) == histories
+
+
+def test_database_that_was_too_busy_to_be_read_contradicts_nothing():
+    """A member that waits for new certificates keeps writing, so only its WAL is known."""
+    busy = stopped(0, replace(at(0, 100).data, db=None))
+    assert not are_contradictory(busy, at(1, 90))
+
+
+def test_only_the_newest_wal_must_know_of_a_committed_removal():
+    """The leader of term 3 was deposed, and the leader of term 4 then committed a removal from term 2."""
+    deposed = at(1, 90, last=(3, 95), listed=members(0, 1, 2, 3, 4))
+    removal = {"listed": members(0, 1, 2, 3), "removed": (node(4),)}
+    newest = at(0, 110, term=4, **removal)
+    follower = at(2, 100, **removal)
+    assert len(group_by_history([newest, deposed, follower])) == 1

@@ -341,3 +341,15 @@ def test_a_copy_is_not_put_back_if_that_would_remove_the_container():
     hosts = survey(emptied(0), in_container(host, replace(DOCKER, is_lost_on_stop=True)), emptied(2))
     refused = diagnose(with_decisions(inventory(), KEEP), hosts)
     assert codes(refused) == [("container-removed-on-stop", name(1))]
+
+
+@pytest.mark.parametrize("has_newest_diverged", [True, False])
+def test_the_copy_that_would_be_put_back_decides_whether_the_flag_is_recommended(has_newest_diverged):
+    earlier = wal_data(1, last=(2, 105), commit=105, consistent=105, revision=55)
+    copies = (
+        NearbyData("/var/lib/etcd/member.1", earlier, extra=ExtraWrites(5, not has_newest_diverged)),
+        NearbyData(BAK, NEWER, extra=ExtraWrites(10, has_newest_diverged)),
+    )
+    host = replace(near(*(copy.folder for copy in copies)), nearby_data=copies, left_behind=copies)
+    [problem] = diagnose(inventory(), survey(healthy(0), host, healthy(2))).problems
+    assert problem.decisions == (Decisions() if has_newest_diverged else KEEP)

@@ -91,3 +91,9 @@ def test_a_containers_configuration_file_may_have_any_path(group, is_other):
     """Only the place in which the process runs can then tell it from the member."""
     candidate = etcd("--config-file /conf/etcd.yaml", "/data", group=group)
     assert is_other_etcd(replace(running(candidate), unit=container_unit()), candidate) == is_other
+
+
+def test_an_exiting_process_may_be_the_member_whose_data_was_moved():
+    """The kernel no longer shows its arguments, so nothing says that it was started with other settings."""
+    exiting = replace(etcd("", "/srv/moved"), argv=())
+    assert not is_other_etcd(running(exiting), exiting)

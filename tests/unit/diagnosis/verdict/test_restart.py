@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from requorum.diagnosis.preflight.start_failures import start_obstacles
-from requorum.diagnosis.preflight.stopped import START
+from requorum.diagnosis.preflight.stopped import EXITS, START
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, RepairWork
+from requorum.facts.state.ending import Ending
 from requorum.procedures.registry import means_of, uncorrected
 from requorum.procedures.start.procedure import StartRepair
 from tests.unit.builders import (
@@ -152,3 +153,16 @@ def test_runbook_without_the_steps_refuses(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(StartRepair, "steps_file", "test_absent.py")
     found = diagnosed(stopped(0), stopped(1), stopped(2))
     assert (codes(found), found.repairs) == (["members-stopped"], ())
+
+
+def exiting_after_a_wait(n):
+    facts = stopped(n)
+    return replace(facts, ending=Ending(at=facts.machine.clock, seconds=60, status=1, times=3))
+
+
+def test_member_that_exits_after_a_wait_is_started_only_if_another_start_can_give_it_a_quorum():
+    helped = diagnosed(exiting_after_a_wait(0), stopped(1), emptied(2))
+    assert (helped.acts, helped.to_start) == (True, names(0, 1))
+    refused = diagnosed(exiting_after_a_wait(0), exiting_after_a_wait(1), emptied(2))
+    assert not refused.acts
+    assert tuple(problem.host for problem in refused.problems if problem.code == EXITS) == names(0, 1)

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.lineage import is_rollback_obsolete
+from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -100,3 +101,10 @@ def test_no_rollback_happens_while_there_is_quorum() -> None:
         inventory(), survey(healthy(0, members(0, 1), marker=ROLLING_BACK), healthy(1, members(0, 1)), emptied(2))
     )
     assert found.verdict is Verdict.UNFINISHED
+
+
+def test_resumed_recovery_keeps_the_rollback_that_only_the_survivors_marker_records():
+    """Without that record, the recovery could force the survivor a third time."""
+    hosts = survey(stopped(0, two_voters(0), marker=ROLLING_BACK), stopped(1, two_voters(1)), emptied(2))
+    shared = make_marker(recovery_marker(), [recovery_marker(), ROLLING_BACK], diagnose(inventory(), hosts), hosts)
+    assert shared.way_back == ROLLING_BACK.way_back
