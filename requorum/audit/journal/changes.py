@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, Record
+from requorum.audit.journal.titles import Titles
 from requorum.audit.text import title_of
 
 
@@ -40,9 +41,13 @@ class ChangeReport:
     seconds: float = 0
     """How long it may take; 0 for no limit."""
     commands: list[CommandReport] = field(default_factory=list)
+    title: str = ""
+    """What the change does, in one line."""
+    is_test_write: bool = False
+    """It is the write of a test key, which is listed with the changes but does not count as one."""
 
     @property
-    def title(self) -> str:
+    def short_command(self) -> str:
         """The change in one line: the file that it edits, or the start of its command."""
         return title_of(self.shown) or self.change
 
@@ -61,6 +66,7 @@ class ChangeLog:
         self.running: list[ChangeReport] = []
         """The attempts whose end has not been read."""
         self._unresolved: dict[tuple[str, str, str], ChangeReport] = {}
+        self._titles = Titles()
         for record in records:
             self.add(record)
 
@@ -78,6 +84,7 @@ class ChangeLog:
         change = next(running, None) if isinstance(record, ChangeEnded) else None
         if change is None:  # an intent, or a simulated change, which has only a result
             change = ChangeReport(number, *key, record.shown, at)
+            change.title = self._titles.name_change(record.step, record.host, record.shown) or record.change
             self.changes.append(change)
         if isinstance(record, ChangeIntended):
             change.seconds, self._unresolved[key] = record.seconds, change

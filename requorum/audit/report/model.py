@@ -86,6 +86,10 @@ def _flattened(events: Iterable[Event]) -> Iterator[Event]:
             yield from _flattened(event.events)
 
 
+def _changes_among(events: Iterable[Event]) -> tuple[ChangeReport, ...]:
+    return tuple(event for event in events if isinstance(event, ChangeReport) and not event.is_test_write)
+
+
 @dataclass(slots=True)
 class PhaseReport:
     """A precondition, action or postcondition, and what happened during it."""
@@ -143,7 +147,7 @@ class StepReport:
     @property
     def changes(self) -> tuple[ChangeReport, ...]:
         """The changes of this step, in the order in which they began."""
-        return tuple(event for event in self.all_events if isinstance(event, ChangeReport))
+        return _changes_among(self.all_events)
 
     @property
     def effective_changes(self) -> tuple[ChangeReport, ...]:
@@ -244,13 +248,20 @@ class Report:
     @property
     def changes(self) -> tuple[ChangeReport, ...]:
         """Every change of the run, in the order in which they began."""
-        outside = tuple(event for event in self.survey if isinstance(event, ChangeReport))
+        outside = _changes_among(self.survey)
         inside = tuple(change for step in self.steps for change in step.changes)
         return tuple(sorted(outside + inside, key=lambda change: change.record))
 
     @property
     def effective_changes(self) -> tuple[ChangeReport, ...]:
         return tuple(change for change in self.changes if change.has_effect)
+
+    @property
+    def listed_changes(self) -> tuple[ChangeReport, ...]:
+        """The effective changes and the writes of test keys, in the order in which they began."""
+        events = [*self.survey, *(event for step in self.steps for event in step.all_events)]
+        listed = [event for event in events if isinstance(event, ChangeReport) and event.has_effect]
+        return tuple(sorted(listed, key=lambda change: change.record))
 
     @property
     def unknown_changes(self) -> tuple[ChangeReport, ...]:

@@ -36,7 +36,13 @@ def describe_run(directory: Path) -> dict[str, object]:
         "notes": [{"host": note.host, "text": note.text} for note in events if isinstance(note, NoteReport)],
         "failures": [_describe_failure(step) for step in failed],
         "changes": [
-            {"step": change.step, "host": change.host, "title": change.title, "result": change.result}
+            {
+                "step": change.step,
+                "host": change.host,
+                "title": change.short_command,
+                "description": change.title,
+                "result": change.result,
+            }
             for change in report.changes
             if change.result != "held"
         ],
