@@ -32,6 +32,8 @@ _LATE_BUMP = "test_bump_revision"
 class Role(str, Enum):
     """The hosts on which a step runs. A role's string value is accepted wherever the role is.
 
+    `--collect-only` shows the first sentence of a role's docstring to the operator.
+
     Example:
         @step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True)
     """
@@ -44,7 +46,7 @@ class Role(str, Enum):
     ANY_UNREACHABLE = "lookout"
     """The control node, if the survey could not reach some etcd host."""
     CONTROL_PLANE = "control plane"
-    """The control node, if any host has the role `KUBERNETES`. Such a step works on all of those hosts at once."""
+    """The control node, for all Kubernetes control plane hosts at once. It is left out if no host has `KUBERNETES`."""
 
     # Hosts as the survey found them
     INVENTORY = "inventory"
@@ -60,7 +62,7 @@ class Role(str, Enum):
 
     # The survivor
     SURVIVOR = "survivor"
-    """The member whose data the recovered cluster starts from."""
+    """The survivor. This is the member whose data the recovered cluster starts from."""
     HEALTHY_SURVIVOR = "speaker"
     """The survivor, if it was healthy in the survey. An interrupted run may have left it stopped."""
     V2_SURVIVOR = "v2"
@@ -76,7 +78,7 @@ class Role(str, Enum):
 
     # Hosts that the recovery changes
     AFFECTED = "touched"
-    """Every etcd host that the recovery changes, and every host with leftovers of an earlier recovery."""
+    """The affected hosts. These are the etcd hosts that the recovery changes, and those with leftovers of an earlier one."""
     OTHERS = "others"
     """The reachable hosts that are taken out of the cluster and fenced."""
     JOINERS = "joiners"
@@ -88,7 +90,7 @@ class Role(str, Enum):
     RESTORED = "restored"
     """The hosts that start from the snapshot, in a restore."""
     INCOMING = "incoming"
-    """`JOINERS` or, in a restore, `RESTORED`."""
+    """The hosts that join or, in a restore, start from the snapshot."""
 
     MOVED = "moved"
     """The final members whose settings or certificates still have an address that the host has lost."""
@@ -105,7 +107,7 @@ class Role(str, Enum):
     PODS = "pods"
     """The affected hosts that run etcd as a static pod."""
     FINAL_PODS = "whole pods"
-    """The final members among `PODS` whose liveness probe a recovery removes: OpenShift's."""
+    """The final members that are OpenShift's static pods. A recovery removes their liveness probe."""
     KUBEADM_SURVIVOR = "kubeadm survivor"
     """The survivor, if it is kubeadm's pod, which an edit of its settings restarts."""
     EDITABLE_SURVIVOR = "editable survivor"
@@ -115,32 +117,32 @@ class Role(str, Enum):
     EDITABLE_MEMBERS = "editable members"
     """The final members whose settings can be edited without a restart."""
     FAILING_SURVIVOR = "failing survivor"
-    """Without quorum: the survivor, if it is kubeadm's pod and one of its probes is going to kill it."""
+    """The survivor, if it is kubeadm's pod and one of its probes is going to kill it. Only without quorum."""
     PROBED_MEMBERS = "probed"
-    """With quorum: the members whose liveness probe would kill them while another member joins."""
+    """The members whose liveness probe would kill them while another member joins. Only with quorum."""
     PROBED_SURVIVOR = "killed"
-    """Without quorum: the survivor, if it is a pod whose liveness probe keeps killing it."""
+    """The survivor, if it is a pod whose liveness probe keeps killing it. Only without quorum."""
     EMPTIED = "bare"
     """The hosts that are fenced before the backup: those that have bootstrapped another cluster and, if the survivor is a
     pod without quorum, those without usable data."""
 
-    # Clients of etcd
+    # Clients of etcd. A client that is in use gives its host the role that it declares (`ClientState.role`).
     EARLY_MASTERS = "early masters"
     """The OpenShift masters, if a large database is compared after the forced start and no bump follows."""
     MASTERS = "masters"
-    """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
+    """The reachable hosts with an OpenShift master."""
     FLANNEL = "flannel"
-    """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
+    """The reachable hosts with Flannel."""
     KUBERNETES = "kubernetes"
-    """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
+    """The reachable hosts with a Kubernetes API server that uses this etcd."""
 
     # --abort
     MARKED = "signed"
-    """The hosts that have the marker of the recovery that is rolled back."""
+    """The hosts with the recovery marker. It must be that of the recovery that is rolled back."""
     ABORT_SURVIVOR = "kept"
-    """The survivor among `MARKED`."""
+    """The survivor, if it has that marker."""
     ABORT_OTHERS = "set aside"
-    """The other hosts among `MARKED`."""
+    """The other hosts that have that marker."""
 
     def __str__(self) -> str:
         return self.value
@@ -155,6 +157,8 @@ class LocalRole(str):
 
 def role(select: Callable[[Roles], Collection[str]]) -> LocalRole:
     """Make a role from a function that returns host names. It is called often, and must not read from the hosts.
+
+    `--collect-only` shows the first sentence of its docstring, without a leading "Select".
 
     Example:
         @role

@@ -40,9 +40,9 @@ def pytest_configure(config: pytest.Config) -> None:
     workerinput, asked = getattr(config, "workerinput", None), None
     if workerinput is None and not plan_simulation.is_child() and (where := options.place(config)) != "elsewhere":
         mode = options.mode_of(config, where)
-        if config.option.collectonly and not config.option.inventory:
+        if config.option.collectonly:
             config.pluginmanager.import_plugin("requorum.plugin.listing")
-        else:
+        if config.option.inventory or not config.option.collectonly:
             asked = mode, *options.request_of(config)
     with quick_imports():
         from requorum.plugin import activation, fixtures

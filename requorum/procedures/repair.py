@@ -95,6 +95,9 @@ class Repair(Procedure):
             return {CONTROL_NODE} if hosts and once else hosts
 
         select.__name__ = f"{cls.name}_{'once' if once else 'hosts'}"
+        select.__doc__ = f'Select the hosts that need the repair "{cls.name}".'
+        if once:
+            select.__doc__ = f'Select the control node if any host needs the repair "{cls.name}".'
         return role(select)
 
     @property

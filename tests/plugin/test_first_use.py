@@ -33,6 +33,34 @@ def test_all_steps_are_listed_in_order_without_an_inventory() -> None:
     assert positions == sorted(positions)
 
 
+@pytest.mark.parametrize(
+    ("directory", "rows"),
+    [
+        (
+            "runbook/",
+            [
+                "For etcd on hosts Step Title Hosts 10 Check the verdict The control node.",
+                "42 Force a new cluster on the survivor The survivor. Only if quorum is lost.",
+                "47.3 Set the new member's quota The new members whose quota is raised.",
+                "For a StatefulSet Step Title Hosts",
+                "60 Join as a new member The pods that join as new members.",
+            ],
+        ),
+        ("checks/", ["For etcd on hosts Step Title Hosts", "For a StatefulSet Step Title Hosts"]),
+    ],
+)
+def test_the_listing_has_numbers_titles_and_hosts_in_plain_words(directory: str, rows: list[str]) -> None:
+    result = run_module("pytest", directory, "--collect-only")
+    assert result.returncode == 0, result.stdout + result.stderr
+    words = " ".join(result.stdout.split())
+    assert [row for row in rows if row not in words] == []
+    tables = result.stdout.partition("For etcd on hosts")[2]
+    assert [sign for sign in ("<Function", "@", "`") if sign in tables] == []
+    sources = [path.read_text(encoding="utf-8") for path in PROJECT.glob(f"{directory}**/test_*.py")]
+    numbered = [line for line in tables.splitlines() if line[:1].isdigit()]
+    assert len(numbered) == sum(source.count("\ndef test_") for source in sources)
+
+
 def test_plain_pytest_selects_the_quick_unit_tests() -> None:
     # Importing only a few files saves time.
     files = "python_files=test_tiers.py test_systems_results.py test_recovery.py"

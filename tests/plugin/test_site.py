@@ -92,6 +92,31 @@ def sites(project: Project, tmp_path: Path) -> Sites:
     return Sites(project, tmp_path)
 
 
+# The listing
+
+
+def test_collect_only_lists_the_chosen_steps_with_their_hosts(sites: Sites) -> None:
+    sites.write(
+        "site/runbook/test_notify.py",
+        '@step("Notify the team", before="survivor")\ndef test_notify():\n    """They stop their deployments."""\n',
+    )
+    result = sites.project.run("--collect-only")
+    assert result.exit == 0, result.output
+    rows = [" ".join(line.split()) for line in result.output.splitlines() if line[:1].isdigit()]
+    assert rows == [
+        "10 Look control node",
+        "20 Touch the others b, c",
+        "29.9 Notify the team (site) control node",
+        "30 Touch the survivor a",
+        "40 Touch one by one b, c",
+    ]
+    assert "They stop their deployments." not in result.output
+    assert "They stop their deployments." in sites.project.run("--collect-only", "-v").output
+    quiet = sites.project.run("--collect-only", "-q").output
+    assert "::test_others[b]" in quiet
+    assert "Touch the others" not in quiet
+
+
 # The page's examples
 
 

@@ -17,7 +17,8 @@ def quieten_pytest(config: pytest.Config, *, is_brief: bool) -> None:
     reporter.reportchars = "w"
     reporter._show_progress_info = False
     config.option.no_header = True
-    config._inicache["verbosity_test_cases"] = 0  # with -v, pytest would also print a line for each step
+    if not config.option.collectonly:  # In a listing, this setting would keep -q from printing the node IDs.
+        config._inicache["verbosity_test_cases"] = 0  # with -v, pytest would also print a line for each step
     if not is_brief:
         return
     config.option.verbose = -2

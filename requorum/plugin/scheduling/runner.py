@@ -308,7 +308,7 @@ class StepRunner:
                 pass
             except BaseException as error:
                 if context.is_site and context.is_failure(error):
-                    fail_outside_phases(_title_of(pyfuncitem), error)
+                    fail_outside_phases(title_of(pyfuncitem), error)
                 raise
             self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
         except pytest.skip.Exception as skipped:
@@ -398,7 +398,7 @@ class StepRunner:
 _ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
 
 
-def _title_of(item: pytest.Item) -> str:
+def title_of(item: pytest.Item) -> str:
     parameters = item.stash.get(PARAMETERS, "")
     return step_of(item).title + (f" ({parameters})" if parameters else "")
 
@@ -431,4 +431,4 @@ def _planned_steps(items: Iterable[pytest.Item], mode: Mode) -> Iterator[Planned
         elif step.stage or name[:1].isdigit() or not stage:
             stage = step.stage or name
         section = (_as_function(item).obj.__doc__ or "").strip()
-        yield PlannedStep(step_id(item.nodeid), step.number, _title_of(item), host_of(item), stage, section)
+        yield PlannedStep(step_id(item.nodeid), step.number, title_of(item), host_of(item), stage, section)
