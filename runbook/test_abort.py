@@ -38,7 +38,7 @@ def marked_survivor(roles: Roles) -> set[str]:
 
 @role
 def marked_others(roles: Roles) -> set[str]:
-    """Select the other hosts that have the marker."""
+    """Select the hosts that have the marker, except the survivor."""
     return set(roles.hosts(Role.MARKED)) - set(roles.hosts(marked_survivor))
 
 
@@ -148,6 +148,8 @@ def test_remove_fence(host: Host) -> None:
     with action("restore the original fence state, and start etcd if it was running and has its data") as executor:
         executor.apply(operations.fence.restore_fence(host.etcd.read_facts("unit")))
         executor.apply(operations.etcd.restore_run_state(host.facts))
+    with postcondition("the fence is in its original state"):
+        wait_for(host.baseline.check_fence, [], timeout=30)
 
 
 @step(99, "Verify the host's original state", on=Role.MARKED, when=ABORT, parallel=True)

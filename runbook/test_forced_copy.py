@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.api import LOST, Cluster, Host, Role, Roles, action, operations, precondition, role, step
+from requorum.api import LOST, Cluster, Host, Role, Roles, action, operations, postcondition, precondition, role, step
 
 
 @role
@@ -25,3 +25,7 @@ def test_force_copy(host: Host, cluster: Cluster) -> None:
         except Exception:  # The copy may have filled the disk.
             executor.attempt(operations.bump.discard(host.facts, cluster.recovery, "force"))
             raise
+    with postcondition("the forced copy is staged, with its database and its WAL"):
+        copy = operations.bump.staged_member_dir(host.facts, cluster.recovery, "force")
+        missing = host.etcd.missing_from_copy(copy)
+        assert not missing, f"Missing or empty: {', '.join(missing)}."

@@ -2,7 +2,20 @@
 
 from __future__ import annotations
 
-from requorum.api import ACTS, Cluster, Host, Role, Roles, action, precondition, role, step, try_fence
+from requorum.api import (
+    ACTS,
+    Cluster,
+    Host,
+    Role,
+    Roles,
+    action,
+    postcondition,
+    precondition,
+    role,
+    step,
+    try_fence,
+    wait_until,
+)
 
 
 @role
@@ -32,3 +45,8 @@ def test_try_fence(host: Host, cluster: Cluster) -> None:
         otherwise="No member's data has been replaced. Correct the launcher as described above, or abort the recovery.",
     ) as executor:
         executor.apply(try_fence(cluster, host.facts))
+    with postcondition(
+        "etcd is stopped again, its ports are closed, and the fence is active",
+        otherwise=host.etcd.unexpected_start_advice,
+    ):
+        wait_until(host.etcd.is_fenced, timeout=30)

@@ -58,7 +58,7 @@ def unforced_last(roles: Roles) -> set[str]:
 
 @role
 def unforced_early(roles: Roles) -> set[str]:
-    """Select the other hosts with the flag."""
+    """Select the hosts with a manual --force-new-cluster, except the pods that the quorum still needs."""
     return set(roles.hosts(ManualForceRepair.role())) - {*roles.hosts(unforced_late), *roles.hosts(unforced_last)}
 
 

@@ -72,3 +72,5 @@ def test_restore_group(ansible: api.AnsibleGroup) -> None:
     """Undo step 34 before the markers are removed, so that an abort that is interrupted here can be resumed."""
     with action("restore the original group [etcd]") as executor:
         executor.apply(ansible.roll_back())
+    with postcondition("every host that the recovery removed from the group is back in it"):
+        assert ansible.still_out_after_rollback() == []

@@ -45,6 +45,7 @@ def test_stop_control_plane(control_plane: api.ControlPlane) -> None:
     """
     with action("stop the API server, the controller manager and the scheduler", otherwise=INSPECT) as executor:
         executor.apply_concurrently(control_plane.stop(control_plane.to_stop_first))
+    verify_stopped(control_plane, control_plane.to_stop_first)
 
 
 @step(30.5, "Stop the emptied hosts' control plane", on=Role.CONTROL_PLANE, when=ACTS)
@@ -52,6 +53,7 @@ def test_stop_emptied_control_plane(control_plane: api.ControlPlane) -> None:
     """As step 21.5. It restarts the kubelet, which would have started an emptied member before its fence."""
     with action("stop the API server, the controller manager and the scheduler", otherwise=INSPECT) as executor:
         executor.apply_concurrently(control_plane.stop(control_plane.to_stop_after_fence))
+    verify_stopped(control_plane, control_plane.to_stop_after_fence)
 
 
 @step(47.7, "Start the control plane", on=Role.CONTROL_PLANE, when=FROM_SURVIVOR, blocks=False)
@@ -59,6 +61,7 @@ def test_start_control_plane(control_plane: api.ControlPlane) -> None:
     """It becomes ready while the other hosts join. A failure does not stop the joins, and step 56.5 tries again."""
     with action("start the control plane on the hosts whose etcd serves", otherwise=INSPECT) as executor:
         executor.apply_concurrently(control_plane.start(control_plane.serving_before_joins))
+    verify_manifests_back(control_plane, control_plane.serving_before_joins)
 
 
 @step(56.5, "Start the rest of the control plane", on=Role.CONTROL_PLANE, when=ACTS, blocks=False)
@@ -68,6 +71,7 @@ def test_start_remaining_control_plane(control_plane: api.ControlPlane) -> None:
         "start the control plane on the hosts that have joined or were restored", otherwise=INSPECT
     ) as executor:
         executor.apply_concurrently(control_plane.start(control_plane.serving_at_end))
+    verify_manifests_back(control_plane, control_plane.serving_at_end)
 
 
 @step(69, "Point the API server at the members", on=Role.KUBERNETES, when=ACTS)
@@ -126,3 +130,18 @@ def test_restore_control_plane(control_plane: api.ControlPlane) -> None:
         executor.apply_concurrently(control_plane.roll_back(hosts))
     with postcondition("no manifest is parked, unless the host's member stays fenced"):
         assert control_plane.still_parked(hosts) == []
+
+
+# The details of the steps above
+
+
+def verify_stopped(control_plane: api.ControlPlane, hosts: list[str]) -> None:
+    """Verify that the components have ended on these hosts, and that the kubelet will not start them again."""
+    with postcondition("the components have no process, and their manifests are parked", otherwise=INSPECT):
+        wait_for(lambda: control_plane.not_stopped(hosts), [], timeout=30)
+
+
+def verify_manifests_back(control_plane: api.ControlPlane, hosts: list[str]) -> None:
+    """Verify that the kubelet has the manifests. A process may still end while its API server starts; step 69.2 handles that."""
+    with postcondition("no manifest is parked on those hosts", otherwise=INSPECT):
+        wait_for(lambda: control_plane.still_parked(hosts), [], timeout=30)

@@ -34,7 +34,7 @@ def replaced(roles: Roles) -> set[str]:
 
 @role
 def replaced_voting(roles: Roles) -> set[str]:
-    """Select those of them whose members are still part of the quorum."""
+    """Select the hosts whose members are replaced, but are still part of the quorum."""
     return {name for name in roles.hosts(replaced) if roles.reached[name].api.is_healthy}
 
 

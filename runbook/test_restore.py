@@ -62,6 +62,9 @@ def test_stage_snapshot(cluster: Cluster) -> None:
 
         if not restoration.is_started:
             executor.apply_concurrently(restoration.collect(stage))
+    with postcondition("every host has the restored database and WAL, unless they are in place already"):
+        if not restoration.is_started:
+            assert restoration.collect(restoration.missing_staged_files) == []
 
 
 @step(53, "Replace the data on every host", on=Role.CONTROL_NODE, when=RESTORE)

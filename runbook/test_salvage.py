@@ -43,13 +43,13 @@ def holders(roles: Roles) -> set[str]:
 
 @role
 def serving_holder(roles: Roles) -> set[str]:
-    """Select the one that serves."""
+    """Select the one serving member whose data is backed up."""
     return {name for name in roles.hosts(holders) if roles.reached[name].api.is_healthy}
 
 
 @role
 def failed_holders(roles: Roles) -> set[str]:
-    """Select those that do not serve."""
+    """Select the hosts whose data is backed up, and that do not serve."""
     return set(roles.hosts(holders)) - set(roles.hosts(serving_holder))
 
 

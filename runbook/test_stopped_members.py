@@ -117,7 +117,9 @@ def test_start_members(cluster: Cluster) -> None:
     with action("start or restart etcd on one host after another, and wait until each member serves") as executor:
         require(starter.start_in_order(executor))
         require(starter.await_quorum(executor))
-    if found.lacks_login:
+    if found.lacks_login:  # No key can be read. Step 62.5 verifies the quorum.
+        with postcondition("etcd is running on every started host"):
+            wait_for(lambda: [etcd.name for etcd in starter.members if not etcd.processes], [], timeout=30)
         return
     with postcondition("every started member serves a linearizable read"):
         for etcd in starter.members:

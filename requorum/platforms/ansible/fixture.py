@@ -247,6 +247,16 @@ class AnsibleGroup:
         edit = _edit(file, text) or [RemoveUnfinishedLocalFile(CONTROL_NODE, str(file.path))]
         return [*edit, self._update(before)] if file.record else edit
 
+    def still_out_after_rollback(self) -> list[str]:
+        """Return the hosts that the aborted recovery has removed from the group, and that the file still lacks."""
+        record = self.surveyed.record
+        if not self.needs_rollback or record is None:
+            return []
+        removed = tuple(entry for entry in record.out if entry not in record.before)
+        # The surveyed record is used because the rollback has updated or deleted the one on disk.
+        file = replace(self.surveyed, text=self.now.text, record=replace(record, out=removed))
+        return list(edits.taken_out(self._run.inventory, file))
+
     # After the recovery, and in the checks
 
     def first_host(self) -> str:

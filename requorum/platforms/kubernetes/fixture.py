@@ -31,7 +31,7 @@ from requorum.platforms.kubernetes import operations
 from requorum.platforms.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
 from requorum.platforms.kubernetes.verify import Verifier
 from requorum.problems import Problem
-from requorum.threads import map_concurrently
+from requorum.threads import map_concurrently, read_each
 
 RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
 
@@ -264,7 +264,22 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def still_parked(self, names: Iterable[str]) -> list[str]:
         """Return those of these hosts on which a manifest is parked now."""
-        return [name for name in names if self.now(ClientHost(self._run, name)).pending_restarts]
+        return [name for name, state in self._read_states(names).items() if state.pending_restarts]
+
+    def not_stopped(self, names: Iterable[str]) -> list[str]:
+        """Describe the components on these hosts that have a process, or a manifest from which the kubelet starts one."""
+        findings = []
+        for name, state in self._read_states(names).items():
+            for component in self.surveyed(name).components:
+                if component in state.active:
+                    findings.append(f"{name} has {manifest_path(component)}")
+                if component in state.running:
+                    findings.append(f"{component} is running on {name}")
+        return findings
+
+    def _read_states(self, names: Iterable[str]) -> dict[str, ControlPlaneHost]:
+        """Read the control plane on these hosts again, all at once."""
+        return read_each(names, lambda name: self.now(ClientHost(self._run, name)))
 
     def edited_endpoints(self) -> tuple[str, ...]:
         """Return the endpoints of the first API server that lists others than it did originally; empty if none does."""

@@ -79,9 +79,14 @@ def _stage_restore(facts: HostFacts, recovery: str, bump: Restore) -> list[Chang
     ]
 
 
+def staged_member_dir(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> str:
+    """Return the `member` directory of the copy that `stage` makes."""
+    return f"{_staging(facts, recovery, purpose)}.{Stage.STAGED.value}/member"
+
+
 def staged_snap_dir(facts: HostFacts, recovery: str) -> str:
     """Return the directory of the database that `stage` makes."""
-    return f"{_staging(facts, recovery)}.{Stage.STAGED.value}/member/snap"
+    return f"{staged_member_dir(facts, recovery)}/snap"
 
 
 def swap(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> list[Change]:

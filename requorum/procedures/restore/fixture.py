@@ -14,7 +14,7 @@ from requorum.engine.comparisons.revision_hash import hash_at
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import MissingFactError
-from requorum.facts.restore import has_restored_data, started_hosts
+from requorum.facts.restore import Stage, has_restored_data, stage_of, staging_directory, started_hosts
 from requorum.facts.shell import CTL
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
@@ -60,6 +60,14 @@ class Restoration:
         ]
         place = f"{aside_directory(self._cluster.recovery)} in the data directory"
         return f"The old data of {', '.join(hosts)} is kept in {place}." if hosts else ""
+
+    def missing_staged_files(self, etcd: EtcdMember) -> list[str]:
+        """Describe what a member's staging directory lacks, unless an earlier run has begun to put its data in place."""
+        recovery = self._cluster.recovery
+        if stage_of(etcd.surveyed, recovery) in (Stage.INSTALLED, Stage.STARTED):
+            return []
+        copy = f"{staging_directory(etcd.surveyed, recovery)}.{Stage.STAGED.value}/member"
+        return [f"{etcd.name} lacks {file}" for file in etcd.missing_from_copy(copy)]
 
     def missing_files(self, etcd: EtcdMember) -> list[str]:
         """Describe what a member lacks to start on the restored data. Without a WAL it would not use the database."""

@@ -126,6 +126,7 @@ def test_interrupted_abort(machine: Machine, applied: int, undone: int) -> None:
         run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r1", name(0), "ada@desk", names(0)))
         assert group.rollback_obstacles() == []
         apply(run, group.roll_back() if last else group.roll_back()[:undone])
+    assert group.still_out_after_rollback() == []
     assert machine.hosts.read_bytes() == BEFORE
     assert not machine.record.exists()
 
