@@ -64,7 +64,7 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     if config.option.verbose < 0 or config.option.inventory:
         return []
     return [
-        "These are all steps, in order. A run leaves out those that have no hosts, or that its verdict does not call for.",
+        "The steps are listed in order. A run leaves out those that have no hosts, or that its verdict does not call for.",
         "Add `--inventory FILE` to survey a cluster and list only the steps that it needs.",
     ]
 

@@ -260,9 +260,9 @@ def test_checks_of_several_clusters_need_the_same_plugins(good: str, name: str) 
 @pytest.mark.parametrize(
     ("path", "arguments", "shown"),
     [
-        (RUNBOOK, "-k verdict", "test_verdict[bastion]"),
-        (RUNBOOK, "--abort -k can_roll_back", "test_can_roll_back[bastion]"),
-        (f"{RUNBOOK}/test_1_survey.py", "-v", "test_verdict[bastion]"),
+        (RUNBOOK, "-k verdict -q", "test_verdict[bastion]"),
+        (RUNBOOK, "--abort -k can_roll_back", "90 Check that a rollback is possible control node"),
+        (f"{RUNBOOK}/test_1_survey.py", "-v", "10 Check the verdict control node"),
     ],
     ids=["-k", "--abort -k", "a file"],
 )

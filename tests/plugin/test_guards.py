@@ -162,15 +162,15 @@ def test_the_informational_options_of_pytest_work(text: str, part: str, path: tu
 
 def test_collect_only_lists_the_steps_and_writes_nothing(inventory: str, tmp_path: Path) -> None:
     result = run(RUNBOOK, inventory, "--collect-only", f"--reports={tmp_path / 'reports'}")
-    result.assert_output(0, "surveys the hosts", "<Function test_", "[bastion]>")
+    result.assert_output(0, "surveys the hosts", "10 Check the verdict control node")
     assert not (tmp_path / "reports").exists()
 
 
 def test_collect_only_follows_the_verdict(project: Project) -> None:
-    listing = project.start("--collect-only").finish()
+    listing = project.start("--collect-only", "-q").finish()
     listing.assert_output(0, "test_others[b]", "test_survivor[a]", "test_joiners[c]")
     assert not project.reports.exists()
-    listing = project.start("--collect-only", verdict="healthy").finish()
+    listing = project.start("--collect-only", "-q", verdict="healthy").finish()
     assert "test_look[bastion]" in listing.output
     assert "test_survivor" not in listing.output
 
