@@ -44,6 +44,11 @@ def age(seconds: float) -> str:
     return f"{seconds // 86400:.0f} days" if seconds >= 2 * 86400 else duration(seconds // 60 * 60)
 
 
+def whole_seconds(seconds: float) -> str:
+    """Format a duration that is known only to the second, such as one that begins in etcd's log."""
+    return f"{int(seconds)} s" if seconds < 60 else duration(int(seconds))
+
+
 def duration(seconds: float | None) -> str:
     """Format a duration as ``42 ms``, ``4.7 s``, ``2 min 05 s`` or ``1 h 02 min``, or as a dash for None."""
     if seconds is None:

@@ -15,7 +15,7 @@ from requorum.diagnosis.wording import as_sentence, lines
 from requorum.engine import locks
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.run import Run
-from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
+from requorum.engine.survey.describe import data_state, describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
 from requorum.facts.without_member import HostWithoutMember
@@ -173,7 +173,9 @@ def record_survey(run: Run) -> None:
     for name, facts in run.all_hosts.items():
         is_reached = not isinstance(facts, UnreachableHost)
         is_without_member = isinstance(facts, HostWithoutMember)
-        run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), member_state(facts), is_without_member))
+        data = data_state(facts, run.current_diagnosis.other_cluster)
+        state = member_state(facts)
+        run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), state, is_without_member, data))
     record_verdict(run)
     if run.changes:
         for outline in outline_earlier_runs(run.folder, _continued(run)):
@@ -209,6 +211,7 @@ def record_verdict(run: Run) -> None:
             recovery=run.recovery,
             codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
             decisions=run.inventory.decisions.flags,
+            inventory_decisions=run.inventory.written.decisions.flags,
             never_written=found.never_written,
             has_alarm=any(has_alarm(facts, kind) for facts in serving for kind in (NOSPACE, CORRUPT)),
             leader_lost_at=leader_lost_at(run.reached.values()),

@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
-from requorum.audit.journal.records import HostSurveyed, MemberState, VerdictGiven
+from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, VerdictGiven
 from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import Place, check_room
@@ -37,6 +37,8 @@ from requorum.statefulset.undelete.procedure import Undelete
 
 SETTLE_SECONDS = 40
 """How long pods get to start and to elect a leader. DNS may cache the absence of a new pod for 30 seconds."""
+
+_RECORDED_DATA: dict[str, DataState] = {"-": "", "none": "gone", "damaged": "damaged", "present": "intact"}
 
 
 def examine_statefulset(run: StatefulSetRun) -> None:
@@ -162,7 +164,8 @@ def record_members(run: StatefulSetRun) -> None:
         found["settings"] = lines(*replica.settings.describe())
         found["log"] = lines(*replica.log.errors)
         pairs = tuple((label, text) for label, text in found.items() if text)
-        run.journal.add(HostSurveyed(replica.name, not replica.node_error, pairs, state))
+        data = "" if replica.is_serving else _RECORDED_DATA[found["data"]]
+        run.journal.add(HostSurveyed(replica.name, not replica.node_error, pairs, state, data=data))
 
 
 def describe_replica(replica: Replica, volume: Volume | None) -> dict[str, str]:

@@ -1,6 +1,6 @@
-"""Read journals of the first release, whose records lack some typed fields.
+"""Read the facts that a journal stores only as text: most are from the first release, which lacked some typed fields.
 
-That release signalled a few facts by the wording of a message. This is the only module that matches message text. The
+Every release stores the statement of loss that way. This is the only module that matches message text. The
 texts below are a stored format: do not reword them.
 
 A record is upgraded in memory only. The hash chain covers the bytes in the file, so it still verifies.
@@ -8,6 +8,7 @@ A record is upgraded in memory only. The hash chain covers the bytes in the file
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Container
 from typing import Any
@@ -33,6 +34,20 @@ NEVER_WRITTEN = (
     "it again"
 )
 
+NOT_ASKED = "`confirm: false` in the inventory"
+UNREAD_WRITES = "How many there were is unknown."
+_LOSSLESS = (
+    r"None\.( .*)?",
+    r"Every acknowledged write in the WAL of \S+ is kept\.",
+    r"The data of every voting member was read, so no write is unaccounted for\.",
+    r"No write is unaccounted for: .*",
+    r"\S+ lost its leader at .* UTC\.",
+    r"It is not known when \S+ lost its leader\.",
+    r"The survivor has every write that is on .*",
+    r"The other cluster on .* is discarded\. No user has written to it\.",
+)
+"""The lines of a statement of loss that report none."""
+
 _TOPICS: dict[str, NoteTopic] = {
     WRITABLE: "writable",
     TAKEN_BACK: "rolled-back",
@@ -53,6 +68,16 @@ def derive_fields(record: Record, stored: Container[str]) -> dict[str, Any]:
         case ChangeEnded() if "writes" not in stored:
             return {"writes": _written_path(record.shown), "removes": _only_argument("rm", record.shown)}
     return {}
+
+
+def states_no_loss(text: str) -> bool:
+    """Return whether every line of a statement of loss is known to report none."""
+    lines = [line.removeprefix("Within the kept history: ") for line in text.splitlines()]
+    return bool(lines) and all(re.fullmatch("|".join(_LOSSLESS), line) for line in lines)
+
+
+def states_unread_writes(text: str) -> bool:
+    return UNREAD_WRITES in text
 
 
 def note_topic(text: str) -> NoteTopic:

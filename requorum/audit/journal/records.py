@@ -29,6 +29,7 @@ MemberState = Literal[
     "unreachable",
     "unknown",
 ]
+DataState = Literal["", "intact", "gone", "damaged", "hidden", "other-history"]
 NoReturn = Literal["", "possible", "passed"]
 Availability = Literal["read", "missing", "damaged", "unread", "unrecorded"]
 
@@ -78,6 +79,8 @@ class HostSurveyed:
     """The state of the host's member. It is unknown for a client-only host."""
     is_without_member: bool = False
     """It was not surveyed although it responds over SSH, because no member could be identified on it."""
+    data: DataState = ""
+    """What the member has; empty if that was not read, or if it serves the cluster's data."""
 
     @property
     def responds(self) -> bool:
@@ -110,10 +113,24 @@ class VerdictGiven:
     """A serving member has the NOSPACE or CORRUPT alarm, so the cluster refuses writes although it has quorum."""
     is_force_chosen: bool = False
     """The operator asks for a forced start, although the verdict is not `lost`."""
+    inventory_decisions: tuple[str, ...] = ()
+    """The decisions that keys of the inventory make, spelled as flags."""
 
     @property
     def forces(self) -> bool:
         return self.verdict == "lost" or self.is_force_chosen
+
+
+@dataclass(frozen=True)
+class StoreMeasured:
+    """The size of a member's store. A later record of the same moment replaces an earlier one."""
+
+    kind: ClassVar[str] = "store"
+    moment: Literal["before", "after"]
+    """Before the run has changed any data, or at its end."""
+    host: str
+    revision: int
+    keys: int | None = None
 
 
 @dataclass(frozen=True)
@@ -230,6 +247,12 @@ class RunOutline:
     """When the alarm that the survey found was disarmed, or `last` if it never was; empty if there was none."""
     is_force_chosen: bool = False
     """See `VerdictGiven.is_force_chosen`."""
+    faults: tuple[tuple[str, str], ...] = ()
+    """The members that the survey found failed, each with a sentence."""
+    decisions: tuple[str, ...] = ()
+    """Who decided what, in sentences."""
+    backups: tuple[BackupVerified, ...] = ()
+    before: StoreMeasured | None = None
 
     @property
     def forces(self) -> bool:
@@ -525,6 +548,7 @@ Record = (
     Run
     | HostSurveyed
     | VerdictGiven
+    | StoreMeasured
     | SnapshotGiven
     | RepairFound
     | Confirmed

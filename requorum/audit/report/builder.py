@@ -136,6 +136,8 @@ class _Builder:
                 report.verdicts.append(Timed(entry.at, record))
             case records.RepairFound():
                 report.repairs += (record,)
+            case records.StoreMeasured():
+                report.measured[record.moment] = record
             case records.SnapshotGiven():
                 report.snapshot = record
             case records.Confirmed():

@@ -6,7 +6,6 @@ The page is one file with no scripts and no network access. The same journal alw
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterable
 from functools import cache
 from itertools import groupby
@@ -16,7 +15,9 @@ from markupsafe import Markup, escape
 
 from requorum.audit import text, times
 from requorum.audit.journal.changes import ChangeReport, CommandReport
-from requorum.audit.report.conclusion import conclude, rerun_command
+from requorum.audit.report.account import account_of
+from requorum.audit.report.conclusion import rerun_command
+from requorum.audit.report.findings import describe_confirmation
 from requorum.audit.report.model import (
     AttachmentReport,
     Event,
@@ -27,7 +28,6 @@ from requorum.audit.report.model import (
     WaitReport,
 )
 from requorum.audit.report.overview import absence, key_facts
-from requorum.audit.report.recovery import recovery_of
 from requorum.audit.report.timeline import timeline_of
 
 _CODE = re.compile(r"(?<=^  )(.+)|(?<!`)`([^`\n]+)`(?!`)", re.MULTILINE)
@@ -42,19 +42,22 @@ _EVENT_KINDS = {
 }
 
 
-def render_page(report: Report) -> str:
+def render_page(report: Report, *, is_sealed: bool = True) -> str:
+    """Return the page. Without `is_sealed`, it is for a directory that lacks the seal which the journal announces."""
     template = _environment().get_template("report.html.j2")
-    recovery = recovery_of(report)
+    account = account_of(report)
+    recovery = account.recovery
     return template.render(
         report=report,
         recovery=recovery,
         facts=key_facts(report, recovery),
         timeline=timeline_of(report, recovery),
-        conclusion=conclude(report),
+        account=account,
+        conclusion=account.conclusion,
+        is_sealed=is_sealed,
         anchors={step.id: f"step-{number}" for number, step in enumerate(report.steps, start=1)},
         steps_by_id={step.id: step for step in report.steps},
         stages=[(stage, list(steps)) for stage, steps in groupby(report.steps, key=lambda step: step.stage)],
-        outcome_counts=Counter(step.outcome for step in report.steps),
         survey_labels=list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.record.found)),
     )
 
@@ -85,6 +88,8 @@ def _environment() -> Environment:
         command_title=text.command_title,
         readable_sizes=text.readable_sizes,
         absence=absence,
+        css_string=_css_string,
+        describe_confirmation=describe_confirmation,
         clock=times.clock,
         date_and_clock=times.date_and_clock,
         duration=times.duration,
@@ -106,6 +111,12 @@ def _prose(message: str) -> Markup:
     """Escape a message, and show its commands and names as code."""
     escaped = str(escape(text.visible(message)))
     return Markup(_CODE.sub(lambda found: f"<code>{found[1] or found[2]}</code>", escaped))
+
+
+def _css_string(value: str) -> Markup:
+    """Return a string literal for a style sheet, in which HTML's escapes do not apply."""
+    escaped = re.sub(r"[^A-Za-z0-9 .,-]", lambda character: f"\\{ord(character[0]):06x} ", text.visible(value))
+    return Markup(f'"{escaped}"')
 
 
 def _group_events(events: Iterable[Event]) -> list[tuple[str, list[Event]]]:

@@ -22,6 +22,7 @@ from requorum.audit.journal.records import (
     RunOutline,
     SnapshotGiven,
     StepOutcome,
+    StoreMeasured,
     VerdictGiven,
 )
 from requorum.audit.plan_comparison import Comparison
@@ -229,6 +230,8 @@ class Report:
     """Planned against done, if the run wrote a plan or was given one."""
     snapshot: SnapshotGiven | None = None
     repairs: tuple[RepairFound, ...] = ()
+    measured: dict[str, StoreMeasured] = field(default_factory=dict)
+    """By moment."""
 
     @property
     def terms(self) -> Terms:

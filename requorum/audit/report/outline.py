@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from requorum.audit.journal.records import Action, MemberState, NoReturn, RunOutline, StateChange
 from requorum.audit.report.conclusion import INTERRUPTED
+from requorum.audit.report.findings import list_decisions, list_faults
 from requorum.audit.report.model import Effect, NoteReport, PhaseReport, Report, StepReport
 
 
@@ -139,6 +140,10 @@ def outline_of(report: Report) -> RunOutline:
         states=states,
         actions=tuple(_actions(report)),
         alarm_until=_alarm_until(report) if verdict and verdict.record.has_alarm else "",
+        faults=tuple(list_faults(report)),
+        decisions=tuple(list_decisions(report)),
+        backups=tuple(report.backups),
+        before=report.measured.get("before"),
     )
 
 

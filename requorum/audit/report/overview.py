@@ -1,4 +1,4 @@
-"""Word the key facts at the top of report.html. A fact that does not apply to a run is left out. No I/O."""
+"""Word the facts that follow the account in report.html. A fact that does not apply to a run is left out. No I/O."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Literal
 
 from requorum.audit.journal.records import RunOutline
 from requorum.audit.report.model import Report
-from requorum.audit.report.recovery import RESTORE, Recovery
+from requorum.audit.report.recovery import Recovery
 from requorum.audit.text import plural
-from requorum.audit.times import age, between, clock, date_and_clock, duration
+from requorum.audit.times import age, between, clock, date_and_clock, duration, whole_seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,8 +21,8 @@ class Fact:
     value: str
     detail: str = ""
     link: str = ""
-    style: Literal["", "broad", "broad prose"] = ""
-    """A broad fact takes two columns. Prose is a value of whole sentences."""
+    style: Literal["", "broad"] = ""
+    """A broad fact takes two columns."""
 
 
 def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
@@ -31,7 +31,6 @@ def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
         return []
     facts = [
         *_time_without_quorum(report, recovery),
-        *_data_loss(report, recovery),
         *(_snapshot(report) if report.is_restore else _survivor(report, recovery)),
         *(Fact("Repair", repair.title, "\n".join(repair.hosts)) for repair in report.repairs),
         *_point_of_no_return(report, recovery),
@@ -39,7 +38,6 @@ def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
         Fact("Reason", "\n".join(recovery.reasons)),
         _duration(report, recovery),
         *_members(report),
-        *_backups(report, recovery),
         Fact("Planned against done", report.plan.counts if report.plan else "", link="#plan"),
     ]
     return [fact for fact in facts if fact.value]
@@ -55,17 +53,12 @@ def absence(run: RunOutline) -> str:
     }.get(run.availability, "")
 
 
-def _acts(report: Report, recovery: Recovery) -> bool:
-    """Return whether a recovery has begun, as opposed to being planned, refused or not needed."""
-    return bool(report.effective_changes) or len(recovery.runs) > 1
-
-
 def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
     label = "Time without quorum"
     if not recovery.outages:
         if not recovery.is_complete:
             yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
-        elif _acts(report, recovery) and recovery.runs[-1].verdict in ("degraded", "unfinished"):
+        elif recovery.has_begun(report) and recovery.runs[-1].verdict in ("degraded", "unfinished"):
             yield Fact(label, "none observed", "No survey found the quorum lost.")
         return
     first, last = recovery.outages[0], recovery.outages[-1]
@@ -82,9 +75,7 @@ def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
     }[last.end]
     several = f" This is the sum of {len(recovery.outages)} periods." if len(recovery.outages) > 1 else ""
     prefix = "about" if recovery.accuracy == "estimated" else "at least"
-    seconds = int(recovery.seconds_without_quorum or 0)  # the log has whole seconds
-    length = f"{seconds} s" if seconds < 60 else duration(seconds)
-    value = f"{prefix} {length}" if recovery.accuracy else "unknown"
+    value = f"{prefix} {whole_seconds(recovery.seconds_without_quorum or 0)}" if recovery.accuracy else "unknown"
     yield Fact(label, value, f"{start} {end}{several}", style="broad")
 
 
@@ -93,13 +84,8 @@ def _time_after(earlier: str, at: str) -> str:
     return clock(at) if at[:10] == earlier[:10] else date_and_clock(at)
 
 
-def _concerns_recovery(report: Report, recovery: Recovery) -> bool:
-    own = recovery.runs[-1]
-    return own.mode != "checks" and (own.verdict != "healthy" or _acts(report, recovery))
-
-
 def _survivor(report: Report, recovery: Recovery) -> Iterator[Fact]:
-    if not _concerns_recovery(report, recovery):
+    if not recovery.concerns(report):
         return
     if not any(run.forces for run in recovery.runs):
         detail = "Membership changes go through it."
@@ -121,23 +107,6 @@ def _snapshot(report: Report) -> Iterator[Fact]:
         yield Fact("Snapshot", f"Revision {snapshot.revision}{keys}", "\n".join(details), "#snapshot", "broad")
 
 
-def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
-    if not _concerns_recovery(report, recovery):
-        return
-    is_forced = any(run.forces for run in recovery.runs)
-    if report.terms.is_rollback and not recovery.no_return.state:
-        if report.ended and report.ended.exit == 0 and report.effective_changes:
-            yield Fact("Data loss", "None from this recovery", f"It was rolled back before {report.terms.no_return}.")
-    elif report.is_restore and (recovery.is_complete or recovery.runs[-1].verdict == RESTORE):
-        label = "Data loss" if recovery.no_return.state else "Data loss if the snapshot is restored"
-        yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
-    elif not is_forced and not recovery.is_complete:
-        yield Fact("Data loss", "See the first run's report", recovery.loss, "#runs", "broad")
-    else:
-        label = "Data loss if a new cluster is forced" if is_forced and not recovery.no_return.state else "Data loss"
-        yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
-
-
 def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
     label, crossing, own = "Point of no return", recovery.no_return, recovery.runs[-1]
     names = [run.run for run in recovery.runs]
@@ -149,7 +118,7 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
         yield Fact(label, "May have been passed", f"{where} Its effect was not verified; the next run will find out.")
     elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
         yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
-    elif _acts(report, recovery):
+    elif recovery.has_begun(report):
         yield Fact(label, "Not passed", report.terms.not_passed)
 
 
@@ -172,15 +141,3 @@ def _members(report: Report) -> Iterator[Fact]:
         yield Fact("Healthy members", "none" if was_checked else "not checked")
     elif report.verdict:
         yield Fact("Verdict at the start", report.verdict.verdict, link="#verdict")
-
-
-def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
-    if report.backups:
-        more = " in this run" if len(recovery.runs) > 1 else ""
-        yield Fact("Backups", f"{len(report.backups)} verified{more}", report.terms.backups, "#backups")
-    elif report.terms.backups:
-        return  # a restore onto empty hosts has nothing to copy
-    elif report.effective_changes and len(recovery.runs) > 1:
-        yield Fact("Backups", "see the earlier runs", link="#runs")
-    elif report.effective_changes and not report.terms.is_rollback:
-        yield Fact("Backups", "none recorded")  # an abort takes none: it keeps those of the recovery

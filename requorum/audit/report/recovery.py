@@ -60,6 +60,15 @@ class Recovery:
         """Whether every run's journal was read to its end."""
         return all(run.availability != "damaged" and run.began for run in self.runs)
 
+    def has_begun(self, report: Report) -> bool:
+        """Return whether the recovery has begun, as opposed to being planned, refused or not needed."""
+        return bool(report.effective_changes) or len(self.runs) > 1
+
+    def concerns(self, report: Report) -> bool:
+        """Return whether the report's run is about a recovery, rather than a check or a healthy cluster."""
+        own = self.runs[-1]
+        return own.mode != "checks" and (own.verdict != "healthy" or self.has_begun(report))
+
     @property
     def began(self) -> str:
         return next((run.began for run in self.runs if run.began), "")

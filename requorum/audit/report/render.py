@@ -43,10 +43,10 @@ def read_report(directory: Path) -> Report:
         return build_report(entries, line, fault)
 
 
-def render_pages(report: Report) -> dict[str, bytes]:
+def render_pages(report: Report, *, is_sealed: bool = True) -> dict[str, bytes]:
     """Return the contents of report.html and summary.json by name. Raises RenderError."""
     with _explaining():
-        return {REPORT: render_page(report).encode(), SUMMARY: render_summary(report).encode()}
+        return {REPORT: render_page(report, is_sealed=is_sealed).encode(), SUMMARY: render_summary(report).encode()}
 
 
 def render_results(report: Report, directory: Path) -> None:
@@ -126,7 +126,7 @@ def _render(directory: Path, missing: list[str], removed: list[str], seal: Seal 
     report = read_report(directory)
     sealed = seal.files if seal else {}
     written = []
-    for name, data in render_pages(report).items():
+    for name, data in render_pages(report, is_sealed=seal is not None).items():
         if name in missing and sealed.get(name) in (None, seals.digest_of(data)):
             seals.write_atomically(directory / name, data)
             written.append(name)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections import Counter
 from dataclasses import dataclass
 
 from requorum.audit.integrity.seal import REPORT
+from requorum.audit.report.account import Answer, account_of
 from requorum.audit.report.conclusion import INTERRUPTED
 from requorum.audit.report.model import Report
-from requorum.audit.report.recovery import recovery_of
 
 JOURNAL_BROKEN = "journal-broken"
 """The outcome class of a run whose journal fails verification, regardless of the recorded outcome."""
@@ -55,7 +54,8 @@ def summarize(report: Report) -> dict[str, object]:
     run, ended, chain = report.run, report.ended, report.chain
     verdict = report.verdict.verdict if report.verdict else ""
     outcome = ended.result if ended else INTERRUPTED
-    recovery = recovery_of(report)
+    account = account_of(report)
+    recovery = account.recovery
     seconds = recovery.seconds_without_quorum
     restore = replay = None
     if (given := report.snapshot) and report.is_restore:
@@ -76,9 +76,9 @@ def summarize(report: Report) -> dict[str, object]:
         "started": report.began,
         "ended": report.last if ended else "",
         "writable_at": report.writable_at,
-        "changes_made": len(report.effective_changes) - len(report.unknown_changes),
+        "changes_made": account.change_count,
         "unknown_changes": tuple(UnknownChange(c.step, c.host, c.change, c.shown) for c in report.unknown_changes),
-        "steps": dict(sorted(Counter(step.outcome for step in report.steps).items())),
+        "steps": account.step_counts,
         "skipped": tuple(SkippedStep(s.id, s.host, s.reason) for s in report.steps if s.outcome == "skipped"),
         "report": REPORT,
         "journal_records": chain.records,
@@ -92,8 +92,27 @@ def summarize(report: Report) -> dict[str, object]:
         "seconds_without_quorum_accuracy": recovery.accuracy,
         "point_of_no_return": recovery.no_return.state,
         "point_of_no_return_at": recovery.no_return.at,
+        "account": {name: _describe(answer) for name, answer in account.answers.items()},
+        "failed_hosts": account.failed_hosts,
+        "seconds": None if account.seconds is None else round(account.seconds, 3),
+        "seconds_without_writes": account.seconds_without_writes,
+        "lost_keys": account.lost_keys,
+        "tasks": account.tasks,
+        "keys_before": account.before and account.before.keys,
+        "keys_after": account.after and account.after.keys,
+        "revision_before": account.before and account.before.revision,
+        "revision_after": account.after and account.after.revision,
         "restore": restore,
         "replay": replay,
         "rescue": report.snapshot.rescue if report.snapshot else None,
         "revision_bump": ended.bump if ended else None,
+    }
+
+
+def _describe(answer: Answer) -> dict[str, object]:
+    return {
+        "label": answer.label,
+        "headline": answer.headline,
+        "detail": answer.detail,
+        "needs_attention": answer.needs_attention,
     }

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime, timezone
 
-from requorum.audit.journal.records import MemberState
+from requorum.audit.journal.records import DataState, MemberState
 from requorum.audit.times import journal_time
+from requorum.diagnosis.assessment.histories import has_history, is_damaged
 from requorum.diagnosis.lineage import removals
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.restores import find_restored_cluster
@@ -104,6 +105,20 @@ def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
     if facts.processes:
         return "not-serving"
     return "fenced" if facts.fenced else "stopped"
+
+
+def data_state(facts: AnyFacts | UnreachableHost, other_histories: Collection[str]) -> DataState:
+    if facts.name in other_histories:
+        return "other-history"
+    if not isinstance(facts, HostFacts) or facts.api.is_healthy:
+        return ""
+    if facts.machine.data_hidden:
+        return "hidden"
+    if facts.data and (facts.data.unread or facts.data.busy):
+        return ""
+    if is_damaged(facts) or facts.db_only_revision:
+        return "damaged"
+    return "intact" if has_history(facts) else "gone"
 
 
 def leader_lost_at(hosts: Iterable[HostFacts]) -> str:

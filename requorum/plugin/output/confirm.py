@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from requorum import invocation
+from requorum.audit.journal.legacy import NOT_ASKED
 from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
 from requorum.engine.base_run import BaseRun
 from requorum.plugin.cluster import cluster_of
@@ -114,7 +115,7 @@ def ask(run: BaseRun, config: pytest.Config, write: Write, text: str, file: str 
         run.journal.add(Confirmed(how, run.operator, given, text, file))
 
     if not run.inventory.confirm or run.request.confirm == cluster:
-        how = f"--confirm {cluster}" if run.inventory.confirm else "`confirm: false` in the inventory"
+        how = f"--confirm {cluster}" if run.inventory.confirm else NOT_ASKED
         write(("" if is_brief(config) else "\n") + f"Confirmed by {how}.", "")
         record(how, given=True)
         return

@@ -115,7 +115,7 @@ def test_manual_tasks_are_listed_with_the_outcome(report_of: ReportOf) -> None:
     ended = Ended("recovered", 0, "lost", SURVIVOR, HOSTS, (), "", "3 of 3 members", by_hand=(task,))
     report = report_of(opening(), [(0, planned())], step(40, SURVIVOR), [(0, ended)])
     assert "Nothing is left to do" not in conclude(report).explanation
-    outcome = render_page(report).split("</section>")[0]
+    outcome = render_page(report).split('<dl class="facts">')[0]
     assert "Manual tasks that remain" in outcome
     assert task in outcome
 

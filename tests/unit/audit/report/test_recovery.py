@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import Ended, Mode
+from requorum.audit.report.account import Answer, account_of
 from requorum.audit.report.html import render_page
 from requorum.audit.report.model import Report
 from requorum.audit.report.overview import Fact, key_facts
@@ -40,6 +41,10 @@ RESUMED = survey(SINGLE, "unfinished", past=True)
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(earlier_runs, "SECONDS", 60)  # the machine may be busy
+
+
+def loss_of(report: Report) -> Answer:
+    return account_of(report).answers["data_loss"]
 
 
 def facts(report: Report) -> dict[str, Fact]:
@@ -74,7 +79,7 @@ def test_several_runs_are_one_recovery(tmp_path: Path) -> None:
     assert found[QUORUM].value == "about 10 min 22 s"
     assert found["Operators"].value == "anna\nben"
     assert found["Duration"].value == "6 h 00 min in 2 runs"
-    assert found["Data loss"].value == "Writes on the lost members are lost."
+    assert str(loss_of(report)) == "Unknown. Writes on the lost members are lost."
     assert found[NO_RETURN].value == "Passed"
     assert found[NO_RETURN].detail.startswith("2026-11-23 02:41:20 UTC, in run 1 of 2")
     assert f'href="../{FIRST}/report.html"' in page
@@ -107,7 +112,7 @@ def test_a_first_run_on_another_control_node_is_named(tmp_path: Path) -> None:
     report = write_run(tmp_path, SECOND, RESUMED, recovered(), operator="ben")
     found, page = facts(report), render_page(report)
     assert (found[QUORUM].value, found["Operators"].value) == ("unknown", "anna\nben")
-    assert found["Data loss"].value == "See the first run's report"
+    assert str(loss_of(report)).startswith("Unknown. See the first run's report.")
     assert found[NO_RETURN].detail == "The member list has changed. No journal here shows when."
     assert "Its directory was not on this control node." in page
     assert "/report.html" not in page
@@ -116,7 +121,7 @@ def test_a_first_run_on_another_control_node_is_named(tmp_path: Path) -> None:
 def test_a_resumed_run_of_the_first_release_claims_nothing_about_the_run_before_it(tmp_path: Path) -> None:
     report = write_run(tmp_path, SECOND, survey(SINGLE, "unfinished"), step("test_take_force_away"), recovered())
     found = facts(replace(report, earlier=()))
-    assert (found[QUORUM].value, found["Data loss"].value) == ("unknown", "See the first run's report")
+    assert (found[QUORUM].value, loss_of(replace(report, earlier=())).headline) == ("unknown", "Unknown")
     assert found[NO_RETURN].detail == "The member list has changed. No journal here shows when."
 
 
@@ -182,12 +187,9 @@ def test_any_removal_is_the_point_of_no_return(tmp_path: Path, function: str) ->
 def test_an_abort_loses_nothing_and_leaves_the_outage_open(tmp_path: Path) -> None:
     write_run(tmp_path, FIRST, survey(), step("test_fence", 1))
     end = [(0, Ended("aborted", 0, "lost", HOSTS[0], (), HOSTS[:3], "", ""))]
-    found = facts(write_run(tmp_path, SECOND, survey(past=False), step("test_remove_fence", 1), end, mode="abort"))
-    assert [found[label].value for label in (QUORUM, "Data loss", NO_RETURN)] == [
-        "at least 3 h 00 min",
-        "None from this recovery",
-        "Not passed",
-    ]
+    report = write_run(tmp_path, SECOND, survey(past=False), step("test_remove_fence", 1), end, mode="abort")
+    assert [facts(report)[label].value for label in (QUORUM, NO_RETURN)] == ["at least 3 h 00 min", "Not passed"]
+    assert loss_of(report).headline == "None from this recovery"
 
 
 @pytest.mark.parametrize(
@@ -195,7 +197,7 @@ def test_an_abort_loses_nothing_and_leaves_the_outage_open(tmp_path: Path) -> No
     [
         ("checks", "healthy", []),
         ("plan", "healthy", []),
-        ("plan", "lost", [QUORUM, "Data loss if a new cluster is forced", "Survivor"]),
+        ("plan", "lost", [QUORUM, "Survivor"]),
     ],
 )
 def test_a_run_that_changes_nothing_has_only_the_facts_that_apply(

@@ -141,8 +141,8 @@ def test_long_output_is_shortened_in_the_page_and_complete_in_allure(tmp_path: P
 def test_the_outcome_comes_first(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
     found = Page(write_all(tmp_path).read_text()).text
-    order = ["INTERRUPTED", "the result of 1 change is unknown", "Where the run stopped", "Last completed",
-             "systemctl mask", "Next command", "Time without quorum", "Operator", "Backups", "Timeline", "Contents",
+    order = ["INTERRUPTED", "the result of 1 change is unknown", "Left to do", "Where the run stopped", "Last completed",
+             "systemctl mask", "Next command", "Backups", "Time without quorum", "Operator", "Timeline", "Contents",
              "Verdict at the start", "This page was built"]  # fmt: skip
     body = found[found.index("etcd cluster") :]
     positions = [body.index(heading) for heading in order]
@@ -158,7 +158,7 @@ def test_backups_are_listed_in_their_own_section(tmp_path: Path) -> None:
     """The top of the page only links to them."""
     write(tmp_path, recovery)
     text = write_all(tmp_path).read_text()
-    assert 'href="#backups">1 verified</a>' in text
+    assert 'href="#backups">Copied off the hosts</a>' in text
     assert text.index("Verdict at the start</h2>") < text.index('id="backups"') < text.index("Steps in detail</h2>")
     assert text.count("/backup/etcd-20261123/snap.db") == 1
 

@@ -21,6 +21,7 @@ from requorum.audit.journal.records import (
     StepBegan,
     StepEnded,
 )
+from requorum.audit.report.account import account_of
 from requorum.audit.report.conclusion import conclude
 from requorum.audit.report.html import render_page
 from requorum.audit.report.model import Report
@@ -85,9 +86,9 @@ def test_a_snapshot_that_was_not_restored_is_not_summarized(tmp_path: Path) -> N
 
 @pytest.mark.parametrize(("is_started", "value"), [(True, "Passed"), (False, "Not passed")])
 def test_starting_the_cluster_is_the_point_of_no_return(tmp_path: Path, is_started: bool, value: str) -> None:
-    found = facts(restored(tmp_path, is_started=is_started))
-    assert found["Point of no return"].value == value
-    assert ("Data loss if the snapshot is restored" in found) != is_started
+    report = restored(tmp_path, is_started=is_started)
+    assert facts(report)["Point of no return"].value == value
+    assert (account_of(report).answers["data_loss"].label == "Data loss if the snapshot is restored") != is_started
 
 
 def test_each_member_shows_the_steps_that_ran_on_all_hosts(tmp_path: Path) -> None:

@@ -1,0 +1,247 @@
+"""The account of a recovery: what broke, whether it is over, what was lost, and what is left. No I/O.
+
+report.html, the Allure results and summary.json all show this one value, so they cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import Literal
+
+from requorum.audit.journal.records import BackupVerified, RunOutline, StoreMeasured
+from requorum.audit.report.conclusion import Conclusion, conclude
+from requorum.audit.report.loss import assess_loss
+from requorum.audit.report.model import NoteReport, Report
+from requorum.audit.report.recovery import Recovery, found_quorum, recovery_of
+from requorum.audit.text import first_line, plural
+from requorum.audit.times import between, whole_seconds
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """One question of the account."""
+
+    label: str
+    headline: str
+    """The answer in a few words."""
+    detail: str = ""
+    """The explanation, in sentences on one or more lines."""
+    tone: Literal["good", "warn", "bad", "neutral"] = "neutral"
+
+    @property
+    def needs_attention(self) -> bool:
+        return self.tone in ("warn", "bad")
+
+    def __str__(self) -> str:
+        return f"{self.headline}. {self.detail}".rstrip()
+
+
+@dataclass(frozen=True)
+class Account:
+    """The answers cover all runs of the recovery. The counts and `seconds` are those of this run."""
+
+    conclusion: Conclusion
+    recovery: Recovery
+    answers: dict[str, Answer]
+    """By their names in summary.json, in the order in which to show them. One that does not apply is left out."""
+    failed_hosts: tuple[str, ...]
+    seconds_without_writes: float | None
+    lost_keys: int | None
+    """How many keys of discarded data the cluster lacks, or has with another value; None if they were not counted."""
+    tasks: tuple[str, ...]
+    """What a person still has to do, apart from repeating a run that did not finish."""
+    before: StoreMeasured | None
+    after: StoreMeasured | None
+    step_counts: dict[str, int]
+    """By outcome. A step counts once for each of its hosts."""
+    change_count: int
+    seconds: float | None
+
+
+def account_of(report: Report) -> Account:
+    recovery = recovery_of(report)
+    conclusion = conclude(report)
+    first = next((run for run in recovery.runs if run.surveyed_at), recovery.runs[-1])
+    seconds_without_writes = _count_seconds_without_writes(recovery)
+    tasks = _list_tasks(report)
+    before = next((run.before for run in recovery.runs if run.before), None)
+    after = report.measured.get("after")
+    loss = assess_loss(report, recovery)
+    answers = {
+        "what_broke": _what_broke(report, first),
+        "is_over": _is_over(report, recovery, conclusion, first, seconds_without_writes),
+        "data_loss": loss and Answer(loss.label, loss.headline, loss.detail, "good" if loss.is_none else "warn"),
+        "left_to_do": _left_to_do(report, conclusion, tasks),
+        "keys": _keys(before, after),
+        "backups": _backups(report, recovery),
+        "decisions": _decisions(recovery),
+    }
+    return Account(
+        conclusion=conclusion,
+        recovery=recovery,
+        answers={name: answer for name, answer in answers.items() if answer and report.run},
+        failed_hosts=tuple(host for host, _ in first.faults),
+        seconds_without_writes=seconds_without_writes,
+        lost_keys=loss.key_count if loss else None,
+        tasks=tasks,
+        before=before,
+        after=after,
+        step_counts=dict(sorted(Counter(step.outcome for step in report.steps).items())),
+        change_count=len(report.effective_changes) - len(report.unknown_changes),
+        seconds=between(report.began, report.last),
+    )
+
+
+def _what_broke(report: Report, first: RunOutline) -> Answer:
+    hosts_by_fault: dict[str, list[str]] = {}
+    for host, fault in first.faults:
+        hosts_by_fault.setdefault(fault, []).append(host)
+    details = [f"{', '.join(hosts)}: {fault}" for fault, hosts in hosts_by_fault.items()]
+    details += [f"Repair: {repair.title} ({', '.join(repair.hosts)})." for repair in report.repairs]
+    return Answer("What broke", _name_fault(report, first), "\n".join(details))
+
+
+def _name_fault(report: Report, first: RunOutline) -> str:
+    if not first.surveyed_at or not _was_seen(first):
+        return "Unknown"
+    if first.verdict == "lost":
+        return "Quorum was lost"
+    if first.verdict == "undelete":
+        return "Keys were deleted"
+    if first.verdict == "unfinished" and not first.faults:
+        return "A recovery was unfinished"
+    if not found_quorum(first):
+        return "No member was serving"
+    if first.alarm_until:
+        return "An alarm blocked writes"
+    if first.faults:
+        return f"{plural(len(first.faults), 'member')} failed"
+    if report.is_restore:
+        return "A restore was requested"
+    has_problem = report.repairs or first.verdict != "healthy" or (report.ended and report.ended.exit)
+    return "A problem was found" if has_problem else "Nothing"
+
+
+def _was_seen(run: RunOutline) -> bool:
+    """Return whether the survey shows if the cluster was serving. A refused login or an unreachable host does not."""
+    if run.verdict != "unproven":
+        return True
+    return any(change.state not in ("unknown", "unreachable") for change in run.states)
+
+
+def _count_seconds_without_writes(recovery: Recovery) -> float | None:
+    """Add the time under an alarm to that without quorum. An alarm's start is unknown, so it counts from the survey."""
+    periods = [recovery.seconds_without_quorum]
+    for run in recovery.runs:
+        if run.alarm_until and not run.writable_at:
+            periods.append(between(run.surveyed_at, run.alarm_until))
+    known = [seconds for seconds in periods if seconds is not None]
+    return round(sum(known), 1) if known else None
+
+
+def _is_over(
+    report: Report, recovery: Recovery, conclusion: Conclusion, first: RunOutline, seconds: float | None
+) -> Answer | None:
+    label = "Is it over"
+    run = recovery.runs[-1]
+    if run.mode not in ("recovery", "abort") or not run.surveyed_at:
+        return None  # Such a run does not try to end anything.
+    detail = ""
+    if seconds is not None:
+        is_estimated = recovery.accuracy == "estimated" and not any(earlier.alarm_until for earlier in recovery.runs)
+        detail = f"Writes were impossible for {'about' if is_estimated else 'at least'} {whole_seconds(seconds)}."
+    elif recovery.is_complete and found_quorum(first):
+        detail = "No survey found the cluster without quorum."
+
+    has_succeeded = conclusion.tone != "bad" and run.mode == "recovery"
+    if has_succeeded and conclusion.missing:
+        missing = plural(len(conclusion.missing), "member")
+        return Answer(
+            label, f"Yes, without {missing}", f"{detail} Missing: {', '.join(conclusion.missing)}.".lstrip(), "warn"
+        )
+    if has_succeeded and conclusion.healthy:
+        return Answer(label, "Yes", detail, "good")
+    if has_succeeded:
+        return Answer(label, "Not verified", detail, "warn")
+    if report.writable_at:
+        return Answer(label, "Not finished", f"A write was verified before the run stopped. {detail}".rstrip(), "bad")
+    if run.mode == "abort" and conclusion.tone != "bad":
+        return Answer(label, "Rolled back", f"The fault is not repaired. {detail}".rstrip(), "warn")
+    return Answer(label, "No", detail, "bad")
+
+
+def _list_tasks(report: Report) -> tuple[str, ...]:
+    """Return the manual tasks. A run that was killed has them only in its notes."""
+    if ended := report.ended:
+        return tuple(filter(None, (ended.awaits, *ended.by_hand)))
+    events = (event for step in report.steps for event in step.all_events)
+    notes = (event for event in (*report.survey, *events) if isinstance(event, NoteReport))
+    return tuple(dict.fromkeys(note.text for note in notes if note.topic == "manual-task"))
+
+
+def _left_to_do(report: Report, conclusion: Conclusion, tasks: tuple[str, ...]) -> Answer:
+    label = "Left to do"
+    details = [first_line(task, 160) for task in tasks]
+    if conclusion.tone == "bad":
+        is_interrupted = conclusion.headline == "INTERRUPTED"
+        headline = f"Resume the {report.terms.confirmed}" if is_interrupted else "Fix the cause and rerun"
+        if conclusion.codes:
+            details.insert(0, f"Problems: {', '.join(conclusion.codes)}.")
+        return Answer(label, headline, "\n".join(details), "bad")
+    if tasks:
+        return Answer(label, plural(len(tasks), "task"), "\n".join(details), "warn")
+    if conclusion.tone == "warn":
+        return Answer(label, "1 task", conclusion.explanation, "warn")
+    if conclusion.next_command:
+        return Answer(label, f"Run the {report.terms.noun}", tone="warn")
+    if report.terms.is_rollback and report.effective_changes:
+        return Answer(label, "Repair the cluster", "It is as it was before the rolled-back run.", "warn")
+    return Answer(label, "Nothing", tone="good")
+
+
+def _keys(before: StoreMeasured | None, after: StoreMeasured | None) -> Answer | None:
+    counts = []
+    details = []
+    for moment, store in (("before", before), ("after", after)):
+        if store:
+            counts += [] if store.keys is None else [f"{store.keys:,} {moment}"]
+            details.append(f"Revision {store.revision:,} {moment}, on {store.host}.")
+    return Answer("Keys", ", ".join(counts) or "Not counted", "\n".join(details)) if details else None
+
+
+def _backups(report: Report, recovery: Recovery) -> Answer | None:
+    backups = [backup for run in recovery.runs for backup in run.backups]
+    if backups:
+        return _describe_backups(backups, report.terms.backups, has_earlier=len(backups) > len(report.backups))
+    # A restore onto empty hosts has nothing to copy, and an abort keeps the backups of the recovery.
+    if report.terms.backups or not report.effective_changes:
+        return None
+    if len(recovery.runs) > 1:
+        return Answer("Backups", "See the earlier runs")
+    return None if report.terms.is_rollback else Answer("Backups", "None recorded")
+
+
+def _describe_backups(backups: list[BackupVerified], scope: str, *, has_earlier: bool) -> Answer:
+    copied = sum(bool(backup.copy) for backup in backups)
+    where = "in the directory of their run" if has_earlier else "in this run's directory"
+    if copied == len(backups):
+        headline = "Copied off the hosts"
+        detail = f"{plural(copied, 'verified backup')}, {where}."
+    elif copied:
+        headline = "Partly copied off the hosts"
+        detail = f"{copied} of {len(backups)} verified backups are {where}. The others are only on the hosts."
+    else:
+        headline = "Only on the hosts"
+        hosts = ", ".join(sorted({backup.host for backup in backups}))
+        detail = f"{plural(len(backups), 'verified backup')} on {hosts}. No copy has left them."
+    return Answer("Backups", headline, f"{detail} {scope}".rstrip())
+
+
+def _decisions(recovery: Recovery) -> Answer | None:
+    decided = [run for run in recovery.runs if run.decisions]
+    if not decided:
+        return None
+    operators = ", ".join(dict.fromkeys(run.operator for run in decided))
+    details = [sentence for run in decided for sentence in run.decisions]
+    return Answer("Who decided", operators, "\n".join(dict.fromkeys(details)))

@@ -1,0 +1,59 @@
+"""Word what one run has found on the hosts, and who decided what in it. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from requorum.audit.journal.legacy import NOT_ASKED
+from requorum.audit.journal.records import Confirmed, HostSurveyed
+from requorum.audit.report.model import Report
+
+_STATES = {
+    "not-serving": "running, but not serving",
+    "stopped": "not running",
+    "fenced": "fenced",
+    "forced": "forced, but not serving",
+    "unreachable": "unreachable",
+}
+_DATA = {
+    "intact": "data intact",
+    "gone": "data gone",
+    "damaged": "data damaged",
+    "hidden": "data not accessible",
+    "other-history": "data of another history",
+}
+
+
+def list_faults(report: Report) -> Iterator[tuple[str, str]]:
+    """Yield the members that the first survey found failed, each with its state."""
+    members = report.verdict.hosts if report.verdict else ()
+    first: dict[str, HostSurveyed] = {}
+    for survey in report.hosts:
+        first.setdefault(survey.record.host, survey.record)
+    for host, record in first.items():
+        state = record.state if record.responds else "unreachable"
+        words = [word for word in (_STATES.get(state), _DATA.get(record.data)) if word]
+        if words and host in members:
+            yield host, f"{', '.join(words)}."
+
+
+def list_decisions(report: Report) -> Iterator[str]:
+    if report.run is None:
+        return
+    if verdict := report.verdict:
+        if verdict.decisions:
+            yield f"The flags were `{' '.join(verdict.decisions)}`."
+        if verdict.inventory_decisions:
+            yield f"Keys in the inventory stood for `{' '.join(verdict.inventory_decisions)}`."
+    if report.plan and report.plan.plan.result in ("matches", "resumed"):
+        yield f"The run followed a plan that {report.plan.plan.operator} had made."
+    if report.confirmation:
+        yield describe_confirmation(report.confirmation.record)
+
+
+def describe_confirmation(confirmed: Confirmed) -> str:
+    if confirmed.how == NOT_ASKED:
+        return f"Nobody was asked: {confirmed.by} started the run with {NOT_ASKED}."
+    if confirmed.given:
+        return f"Confirmed by {confirmed.by} ({confirmed.how})."
+    return f"Not confirmed by {confirmed.by} ({confirmed.how})."
