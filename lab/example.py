@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import mmap
 import os
+import pty
 import shutil
 import subprocess
 import sys
@@ -13,7 +14,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from lab import rehearse, shell, wait, writer
+from lab import inventory, rehearse, shell, wait, writer
 from lab.cluster import Lab
 from lab.errors import LabError
 from lab.spec import DOMAIN, Host, Spec
@@ -82,8 +83,8 @@ def _recover(lab: Lab) -> Path:
     A sealed run cannot be edited, so it must not record anything private in the first place. It gets a host name and an
     environment of its own, and leaves the backups, which contain private keys, on the hosts.
     """
-    inventory = lab.inventory_path.read_text(encoding="utf-8")
-    lab.inventory_path.write_text(inventory.replace("fetch: true", "fetch: false"), encoding="utf-8")
+    text = inventory.text(lab.record, confirm=True)
+    lab.inventory_path.write_text(text.replace("fetch: true", "fetch: false"), encoding="utf-8")
     reports = lab.record.directory / "reports"
     environment = shell.CLEAN_ENVIRONMENT | {
         "REQUORUM_ALLURE": "off",
@@ -92,11 +93,25 @@ def _recover(lab: Lab) -> Path:
     command = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', CONTROL_NODE]
     command += [sys.executable, "-m", "requorum", "recover", "-i", str(lab.inventory_path)]
     command += ["--reports", str(reports), "--reason", REASON]
-    code = rehearse.wait_for(subprocess.Popen(command, cwd=rehearse.PROJECT, env=environment, start_new_session=True))
+    code = _run_and_type(command, environment, CLUSTER)
     if code != 0:
         raise LabError(f"the recovery ended with exit code {code}, so the example is unchanged; see the lines above")
     [seal] = {path.resolve() for path in reports.glob(f"{CLUSTER}/*/seal.json")}
     return seal.parent
+
+
+def _run_and_type(command: list[str], environment: dict[str, str], answer: str) -> int:
+    """Run a command with a terminal as its input, on which the answer to its prompt is typed. Return the exit code."""
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, f"{answer}\n".encode())
+        process = subprocess.Popen(
+            command, cwd=rehearse.PROJECT, env=environment, stdin=terminal, start_new_session=True
+        )
+        return rehearse.wait_for(process)
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
 
 
 def _pack(directory: Path, destination: Path, name: str) -> None:

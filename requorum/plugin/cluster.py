@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic
 
 import pytest
 
-from requorum.audit.journal.records import Mode
+from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
 from requorum.audit.text import plural
 from requorum.diagnosis.verdict.diagnose import Diagnosis
@@ -72,6 +72,10 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
     @abstractmethod
     def diagnose_at_end(self) -> Diagnosis:
         """Return the diagnosis of a new survey, without storing it. Raises RemoteError."""
+
+    @abstractmethod
+    def measure(self, member: str) -> StoreMeasured | None:
+        """Return the size of a serving member's store at the end of the run; None if the member does not answer."""
 
     @abstractmethod
     def lock_holders(self) -> dict[str, list[str]]:

@@ -337,8 +337,12 @@ class Controller(StepRunner):
                 while True:
                     diagnosis = self.cluster.diagnose_at_end()
                     if not (diagnosis.settling or diagnosis.down) or time.monotonic() >= deadline:
-                        return diagnosis
+                        break
                     time.sleep(0.5)
+                is_serving = wait_for_election and diagnosis.members and not (diagnosis.settling or diagnosis.down)
+                if is_serving and (store := self.cluster.measure(diagnosis.members[0])):
+                    self.run.journal.add(store)
+                return diagnosis
         except (RemoteError, JournalError) as error:
             self._write_error("The final survey failed.", error)
             return None

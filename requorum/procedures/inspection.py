@@ -15,7 +15,14 @@ from requorum.diagnosis.wording import as_sentence, lines
 from requorum.engine import locks
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.run import Run
-from requorum.engine.survey.describe import data_state, describe_host, is_past_no_return, leader_lost_at, member_state
+from requorum.engine.survey.describe import (
+    data_state,
+    describe_host,
+    describe_store,
+    is_past_no_return,
+    leader_lost_at,
+    member_state,
+)
 from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
 from requorum.facts.without_member import HostWithoutMember
@@ -178,8 +185,12 @@ def record_survey(run: Run) -> None:
         run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), state, is_without_member, data))
     record_verdict(run)
     if run.changes:
-        for outline in outline_earlier_runs(run.folder, _continued(run)):
+        continued = _continued(run)
+        for outline in outline_earlier_runs(run.folder, continued):
             run.journal.add(outline)
+        found = run.current_diagnosis
+        if not continued and (store := describe_store(run.reached, "" if found.restore else found.survivor)):
+            run.journal.add(store)
     for procedure in Procedures(run).all:
         for record in procedure.records():
             run.journal.add(record)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum import invocation
-from requorum.audit.journal.records import Mode
+from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines
@@ -23,12 +23,19 @@ from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import INSPECT_HOST
 from requorum.procedures.description import Descriptions
+from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
 from requorum.request import Request
 from requorum.statefulset.access.lock import ABANDONED_SECONDS, LockState
 from requorum.statefulset.access.permissions import TO_CHECK, TO_READ_DATA, TO_RECOVER, require_access
 from requorum.statefulset.access.service_account import prefer_service_account
-from requorum.statefulset.examination import describe_replica, examine_statefulset, record_diagnosis, record_members
+from requorum.statefulset.examination import (
+    describe_replica,
+    examine_statefulset,
+    record_diagnosis,
+    record_members,
+    record_store,
+)
 from requorum.statefulset.fixture import PodHost
 from requorum.statefulset.procedure import Recovery, Rollback
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
@@ -61,6 +68,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
         run.session.temporary.announce = lambda text: None  # The confirmation covers the later ones.
         record_members(run)
         record_diagnosis(run)
+        record_store(run)
         if run.changes and (marker := run.survey.marker):
             for outline in outline_earlier_runs(run.folder, {marker.recovery: marker.operator}):
                 run.journal.add(outline)
@@ -75,6 +83,14 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
     def diagnose_at_end(self) -> Diagnosis:
         self.run.session.temporary.close()  # A worker may have deleted them.
         return diagnose_without_volumes(self.run.session.surveyor.survey(skipped=self.run.work.lost))
+
+    def measure(self, member: str) -> StoreMeasured | None:
+        session = self.run.session
+        try:
+            etcdctl = session.etcdctl(self.run.survey.workload, member)
+            return StoreMeasured("after", member, etcdctl.revision(), etcdctl.count_keys())
+        except RemoteError:
+            return None
 
     def lock_holders(self) -> dict[str, list[str]]:
         holder = LockState.of(self.run.survey.workload).holder

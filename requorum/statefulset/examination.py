@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
-from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, VerdictGiven
+from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, StoreMeasured, VerdictGiven
 from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import Place, check_room
@@ -166,6 +166,20 @@ def record_members(run: StatefulSetRun) -> None:
         pairs = tuple((label, text) for label, text in found.items() if text)
         data = "" if replica.is_serving else _RECORDED_DATA[found["data"]]
         run.journal.add(HostSurveyed(replica.name, not replica.node_error, pairs, state, data=data))
+
+
+def record_store(run: StatefulSetRun) -> None:
+    """Journal the size of the newest data. A resumed recovery may already have changed it, and records nothing."""
+    stores = [
+        StoreMeasured("before", replica.name, replica.revision, replica.key_count) for replica in run.survey.serving
+    ]
+    if not stores:
+        stores = [
+            StoreMeasured("before", name, volume.revision, volume.key_count) for name, volume in run.volumes.items()
+        ]
+    newest = max(stores, key=lambda store: store.revision, default=None)
+    if newest and newest.revision and run.changes and not run.survey.marker:
+        run.journal.add(newest)
 
 
 def describe_replica(replica: Replica, volume: Volume | None) -> dict[str, str]:

@@ -140,12 +140,12 @@ def assert_no_overlap(first: Done, second: Done) -> None:
 
 
 def statuses(done: Done) -> dict[str, str]:
-    """Return the status of each step in allure-results/, by step ID. The survey's results are left out."""
+    """Return the status of each step in allure-results/, by step ID. The account and the surveys are left out."""
     found = {}
     for path in done.report.parent.glob("allure-results/*-result.json"):
         result = json.loads(path.read_text(encoding="utf-8"))
         found[result["fullName"].rpartition(": ")[2]] = str(result["status"])
-    return {step: status for step, status in found.items() if not step.startswith("survey[")}
+    return {step: status for step, status in found.items() if not step.startswith(("account[", "survey["))}
 
 
 def assert_reported(done: Done) -> list[str]:

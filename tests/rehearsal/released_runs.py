@@ -109,7 +109,8 @@ def assert_fully_readable(folder: Path, release: Release, status: Status) -> Non
             copy = shutil.copytree(folder, Path(directory, folder.name), ignore=derived)
             python_in(reader, "-m", "requorum.audit", copy)
             summary = json.loads((copy / "summary.json").read_text(encoding="utf-8"))
-            summaries.append(summary | {"allure results": len(list(copy.glob("allure-results/*-result.json")))})
+            names = [json.loads(file.read_bytes())["fullName"] for file in copy.glob("allure-results/*-result.json")]
+            summaries.append(summary | {"allure results": sum(": account[" not in name for name in names)})
             assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
     then, now = summaries
     assert {key: now[key] for key in then} == then, (then, now)

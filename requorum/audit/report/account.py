@@ -65,7 +65,8 @@ def account_of(report: Report) -> Account:
     first = next((run for run in recovery.runs if run.surveyed_at), recovery.runs[-1])
     seconds_without_writes = _count_seconds_without_writes(recovery)
     tasks = _list_tasks(report)
-    before = next((run.before for run in recovery.runs if run.before), None)
+    measured = [run.before for run in recovery.runs if run.before]
+    before = min(measured, key=lambda store: store.keys is None, default=None)
     after = report.measured.get("after")
     loss = assess_loss(report, recovery)
     answers = {

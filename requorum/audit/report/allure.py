@@ -1,4 +1,4 @@
-"""Write allure-results/ from the report model, with one result per step and host.
+"""Write allure-results/ from the report model, with one result per step and host, and one per answer of the account.
 
 Allure's pytest plugin would report an interrupted step as passed and omit the steps that were not reached, so the
 results are derived from the journal instead. File names and IDs depend only on the run and the step, so rebuilding
@@ -28,7 +28,8 @@ from allure_commons.model2 import (
 
 from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.journal.records import ATTACHMENTS, Attached, Run
-from requorum.audit.report.conclusion import Conclusion, conclude, rerun_command
+from requorum.audit.report.account import Account, Answer, account_of
+from requorum.audit.report.conclusion import rerun_command
 from requorum.audit.report.model import (
     AttachmentReport,
     Event,
@@ -40,7 +41,7 @@ from requorum.audit.report.model import (
     StepReport,
     WaitReport,
 )
-from requorum.audit.text import command_title, visible
+from requorum.audit.text import command_title, plural, visible
 from requorum.audit.times import clock, duration, milliseconds
 
 _NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
@@ -54,7 +55,11 @@ _STATUS: dict[Outcome, str] = {
     "deferred": Status.SKIPPED, "skipped": Status.SKIPPED, "not reached": Status.SKIPPED,
 }  # fmt: skip
 
+_ACCOUNT = "Account"
+"""The suite that has the account. Allure's first page lists results, so the answers are results too."""
+
 _CATEGORIES = (
+    ("Needs attention", Status.UNKNOWN, "(?s).*"),
     ("Blocked: an earlier step failed", Status.SKIPPED, "(?s)^BLOCKED.*"),
     ("Skipped: not evaluated", Status.SKIPPED, "(?s)^SKIPPED.*"),
     ("Not reached", Status.SKIPPED, "(?s)^NOT REACHED.*"),
@@ -197,14 +202,22 @@ class _Writer:
             result.steps.insert(0, facts)
         return result
 
+    def answer(self, report: Report, name: str, answer: Answer, position: int) -> TestResult:
+        """An answer that needs attention is not a failed step, but it must keep Allure from showing 100 %."""
+        result = self._result(report, f"account[{name}]", f"{answer.label}: {answer.headline}", _ACCOUNT, "", 0)
+        result.status = Status.UNKNOWN if answer.needs_attention else Status.PASSED
+        result.statusDetails = StatusDetails(message=visible(f"{answer.label}: {answer}"))
+        result.start = result.stop = milliseconds(report.began) + position  # Allure sorts by start time
+        return result
+
     def _result(self, report: Report, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
         cluster = report.run.cluster if report.run else "unknown cluster"
         result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{cluster}: {name}")
         result.testCaseId = result.historyId = _id(cluster, name)
         result.titlePath = [cluster, visible(suite)]
         labels = {"parentSuite": cluster, "suite": suite, "target": host, "order": str(order), "framework": "requorum"}
-        result.labels = [Label(name=key, value=visible(value)) for key, value in labels.items()]
-        result.parameters = [Parameter(name="host", value=visible(host))]
+        result.labels = [Label(name=key, value=visible(value)) for key, value in labels.items() if value]
+        result.parameters = [Parameter(name="host", value=visible(host))] if host else []
         return result
 
 
@@ -236,9 +249,25 @@ def _property(text: str) -> str:
     return visible(text).replace("\\", "\\\\").replace("\n", " ")
 
 
-def _write_run(directory: Path, report: Report, run: Run, conclusion: Conclusion) -> None:
+def _describe_run(account: Account) -> Answer:
+    """Return the counts of the other reports. Allure's own count includes the account and the surveys."""
+    outcomes = ", ".join(f"{count} {outcome}" for outcome, count in account.step_counts.items())
+    steps = plural(sum(account.step_counts.values()), "step") + (f" ({outcomes})" if outcomes else "")
+    headline = f"{steps}, {plural(account.change_count, 'change')}, {duration(account.seconds or 0)}"
+    return Answer("This run", headline, "Allure's other results are the account and the surveys.")
+
+
+def _title(cluster: str, account: Account) -> str:
+    """Return the report's name: the outcome, and the loss and the tasks if there are any."""
+    answers = (account.answers.get(name) for name in ("data_loss", "left_to_do"))
+    warnings = [f"{answer.label}: {answer.headline}" for answer in answers if answer and answer.needs_attention]
+    return ". ".join((f"{cluster}: {account.conclusion.title}", *warnings))
+
+
+def _write_run(directory: Path, report: Report, run: Run, account: Account, answers: Iterable[Answer]) -> None:
     environment = {
-        "answer": conclusion.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
+        **{answer.label: str(answer) for answer in answers},  # Allure shows only the first lines unless asked
+        "answer": account.conclusion.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
         "operator": run.operator, "command": rerun_command(run), "inventory": run.inventory,
         "inventory.sha256": run.inventory_sha256, "began": report.began, "last.record": report.last,
         "verdict": report.verdict.verdict if report.verdict else "none",
@@ -246,13 +275,14 @@ def _write_run(directory: Path, report: Report, run: Run, conclusion: Conclusion
         **({"snapshot": report.snapshot.source, "snapshot.sha256": report.snapshot.sha256} if report.snapshot else {}),
         "journal.head": report.chain.head, "versions": ", ".join(run.versions),
     }  # fmt: skip
-    text = "".join(f"{key} = {_property(value)}\n" for key, value in environment.items())
+    escaped = {key.replace(" ", "\\ "): _property(value) for key, value in environment.items()}
+    text = "".join(f"{key} = {value}\n" for key, value in escaped.items())
     (directory / "environment.properties").write_text(text, encoding="utf-8")
     executor = {
         "name": "Requorum",
         "type": "requorum",
         "buildName": run.run,
-        "reportName": f"{run.cluster}: {conclusion.title}",
+        "reportName": _title(run.cluster, account),
     }
     _write_json(directory / "executor.json", executor)
 
@@ -277,6 +307,13 @@ def write_results(report: Report, directory: Path) -> None:
     if report.run is None:
         return
     writer = _Writer(directory, report.run.run, report.last)
+    account = account_of(report)
+    answers = account.answers | {"run": _describe_run(account)}
+    for position, (name, answer) in enumerate(answers.items()):
+        result = writer.answer(report, name, answer, position)
+        if name == "run":  # so that Allure's duration is that of the run
+            result.stop = max(result.start, milliseconds(report.last))
+        writer.result(result)
     for host, events in _survey(report):
         writer.result(writer.survey(report, host, events))
     latest = 0
@@ -286,6 +323,6 @@ def write_results(report: Report, directory: Path) -> None:
             result.start = result.stop = max(result.start, latest + 1)
         latest = max(latest, result.start)
         writer.result(result)
-    _write_run(directory, report, report.run, conclude(report))
+    _write_run(directory, report, report.run, account, answers.values())
     categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
     _write_json(directory / "categories.json", categories)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from requorum.audit.journal.legacy import NOT_ASKED
-from requorum.audit.journal.records import Confirmed, HostSurveyed
+from requorum.audit.journal.records import Confirmed, HostSurveyed, StoreMeasured
 from requorum.audit.report.model import Report
 
 _STATES = {
@@ -35,6 +36,16 @@ def list_faults(report: Report) -> Iterator[tuple[str, str]]:
         words = [word for word in (_STATES.get(state), _DATA.get(record.data)) if word]
         if words and host in members:
             yield host, f"{', '.join(words)}."
+
+
+def find_store_before(report: Report) -> StoreMeasured | None:
+    """Return the size of the data before the run. If that data was discarded, its list has counted the keys."""
+    store = report.measured.get("before")
+    if store and store.keys is None:
+        for discarded in report.discarded:
+            if store.host in discarded.hosts and discarded.revision:
+                return replace(store, revision=discarded.revision, keys=discarded.key_count)
+    return store
 
 
 def list_decisions(report: Report) -> Iterator[str]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from requorum.audit.journal.records import Action, MemberState, NoReturn, RunOutline, StateChange
 from requorum.audit.report.conclusion import INTERRUPTED
-from requorum.audit.report.findings import list_decisions, list_faults
+from requorum.audit.report.findings import find_store_before, list_decisions, list_faults
 from requorum.audit.report.model import Effect, NoteReport, PhaseReport, Report, StepReport
 
 
@@ -143,7 +143,7 @@ def outline_of(report: Report) -> RunOutline:
         faults=tuple(list_faults(report)),
         decisions=tuple(list_decisions(report)),
         backups=tuple(report.backups),
-        before=report.measured.get("before"),
+        before=find_store_before(report),
     )
 
 

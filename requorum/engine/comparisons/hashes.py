@@ -67,12 +67,16 @@ def require_revision(remote: Remote, revision: int) -> None:
         raise unexpected_answer(remote, f"the keys at revision {revision}", result.stderr)
 
 
-def count_keys(remote: Remote, facts: HostFacts, revision: int) -> int | None:
-    """Return the number of keys at a revision, which etcd takes from its index; None if it does not answer."""
+def count_keys(remote: Remote, facts: HostFacts, revision: int = 0) -> tuple[int, int] | None:
+    """Return the number of keys at a revision, or now, and the member's present revision; None if it does not answer.
+
+    etcd takes the number from its index.
+    """
     seconds = int(progress.seconds_for(database_bytes(facts), base=20))
     command = f"{CTL}PATIENCE={seconds}s ctl get '' --prefix --keys-only --limit=1 --rev={revision} -w json"
     try:  # not recorded: the output has a key
-        return int(json.loads(remote.run(command, seconds=seconds + 10).stdout).get("count", 0))
+        answer = json.loads(remote.run(command, seconds=seconds + 10).stdout)
+        return int(answer.get("count", 0)), int(answer.get("header", {}).get("revision", 0))
     except (RemoteError, ValueError, AttributeError):
         return None
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Literal, TypeVar
 
 from requorum import invocation
+from requorum.audit.journal.records import StoreMeasured
 from requorum.consent import LossKind, flags_for
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import command as command_line
@@ -145,11 +147,17 @@ def _compare(cluster: Cluster, database: str, at: int, copy: ForcedCopy | None) 
         # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
         db = read_database(remote, database.removesuffix("/db"), read_db())
         # The survivor is asked first, because the rest can outlast Kubernetes' compaction. That would hide missing keys.
-        count = count_keys(remote, facts, at or db.revision)
+        count, _ = count_keys(remote, facts, at or db.revision) or (None, 0)
+        is_from_before = copy is not None or not at  # A later bump is compared with data from after the forced start.
+        before = StoreMeasured("before", survivor.name, copy.saved if copy else db.revision, count)
         file = DatabaseFile(remote, facts, database, db, str(cluster.backup.sandbox))
         if has_hashes_of_copy(remote, facts, file, copy) if copy else has_same_hash(remote, facts, file, at):
+            if is_from_before:
+                cluster.run.journal.add(before)
             return [], ""
         with fetched_store(remote, database) as store:
+            if is_from_before:
+                cluster.run.journal.add(before if copy else replace(before, keys=store.key_count))
             comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, facts)), "backup", copy)
             differing, left_out = retry_once(lambda: comparison.describe(at or db.revision))
             surplus = 0 if left_out is None or count is None else count - store.key_count

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timezone
 
-from requorum.audit.journal.records import DataState, MemberState
+from requorum.audit.journal.records import DataState, MemberState, StoreMeasured
 from requorum.audit.times import journal_time
 from requorum.diagnosis.assessment.histories import has_history, is_damaged
 from requorum.diagnosis.lineage import removals
@@ -119,6 +119,16 @@ def data_state(facts: AnyFacts | UnreachableHost, other_histories: Collection[st
     if is_damaged(facts) or facts.db_only_revision:
         return "damaged"
     return "intact" if has_history(facts) else "gone"
+
+
+def describe_store(reached: Mapping[str, HostFacts], survivor: str) -> StoreMeasured | None:
+    """Return the revision of the survivor, or else of the newest data. Counting its keys would delay the recovery."""
+    stores = []
+    for name, facts in reached.items():
+        revision = facts.api.status.revision if facts.api.status else facts.data and facts.data.revision
+        if revision:
+            stores.append(StoreMeasured("before", name, revision))
+    return max(stores, key=lambda store: (store.host == survivor, store.revision), default=None)
 
 
 def leader_lost_at(hosts: Iterable[HostFacts]) -> str:

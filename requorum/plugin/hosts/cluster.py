@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from requorum import invocation
-from requorum.audit.journal.records import Mode
+from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine import locks, waits
+from requorum.engine.comparisons.hashes import count_keys
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.host import Host
 from requorum.engine.roles import Role
@@ -84,6 +85,14 @@ class HostCluster(ManagedCluster[Run]):
 
     def diagnose_at_end(self) -> Diagnosis:
         return Cluster(self.run).diagnose_again()
+
+    def measure(self, member: str) -> StoreMeasured | None:
+        facts = self.run.reached.get(member)
+        counted = count_keys(self.run.remotes[member], facts) if facts else None
+        if counted is None:
+            return None
+        keys, revision = counted
+        return StoreMeasured("after", member, revision, keys)
 
     def lock_holders(self) -> dict[str, list[str]]:
         return locks.holders(self.run)

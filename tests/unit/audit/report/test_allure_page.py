@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import expect, sync_playwright
 
 from requorum.audit.report import allure_page
+from requorum.audit.report.account import account_of
 from requorum.audit.report.allure_page import AllureError, without_network, write_page, write_page_if_installed
 from requorum.audit.report.render import read_report, write_all
 from tests.unit.audit import journals
@@ -69,8 +70,10 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
         page.on("request", lambda request: requests.append(request.url))
         page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
         page.goto(Path(shutil.copy(file, tmp_path / "alone.html")).as_uri())
+        for answer in account_of(read_report(folder)).answers.values():
+            expect(page.get_by_text(f"{answer.label}: {answer.headline}").first).to_be_visible()
         sections, leaves = page.get_by_test_id("tree-section"), page.get_by_test_id("tree-leaf-title")
-        expect(sections).to_have_count(2 + len({step.stage for step in steps}))
+        expect(sections).to_have_count(3 + len({step.stage for step in steps}))
         for section in reversed(sections.all()[1:]):
             shown = leaves.count()
             section.click()
@@ -78,7 +81,9 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
             if leaves.count() < shown:  # it was open already
                 section.click()
                 expect(leaves).to_have_count(shown)
-        titles = [title for title in leaves.all_inner_texts() if not title.startswith("Survey [")]
+        titles = [
+            title for title in leaves.all_inner_texts() if title.endswith("]") and not title.startswith("Survey [")
+        ]
         broken = page.get_by_test_id("tree-leaf-status-broken").count()
     assert [title.rpartition(" [")[0] for title in titles] == [step.name for step in steps]
     assert broken == 1

@@ -207,7 +207,7 @@ def test_allure_has_every_step_with_its_true_state(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
     write_all(tmp_path)
     found = results(tmp_path)
-    assert len(found) == 27 + 3
+    assert len([name for name in found if ": account[" not in name]) == 27 + 3
     killed = found[f"prod: test_30[{OTHERS[0]}]"]
     assert killed["status"] == "broken"
     assert "INTERRUPTED in action" in str(killed["statusDetails"])
