@@ -1,0 +1,171 @@
+"""The HTML report, the Allure results and summary.json give the same account of a run."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.journal.legacy import NOT_ASKED
+from requorum.audit.journal.records import Confirmed, KeysDiscarded, StoreMeasured
+from requorum.audit.report.account import account_of
+from requorum.audit.report.html import render_page
+from requorum.audit.report.render import read_report, render_missing, write_all
+from requorum.audit.report.summary import summarize
+from requorum.audit.text import visible
+from requorum.audit.times import duration
+from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, Loss, Unread
+from tests.unit.audit import journals, recoveries, sealed_runs
+from tests.unit.audit.report.test_render import RUNS, Page
+
+SURVIVOR = journals.SURVIVOR
+
+
+def words(text):
+    return "".join(text.replace("`", "").split())
+
+
+def write(directory, *, adding=(), changing=lambda record: record):
+    """Write a recovery with more records before its last one, and return its report."""
+    *records, last = ((seconds, changing(record)) for seconds, record in journals.recovery())
+    journals.JournalWriter(directory).write(iter([*records, *((last[0], record) for record in adding), last]))
+    write_all(directory)
+    return read_report(directory)
+
+
+def with_fields(kind, **fields):
+    return lambda record: replace(record, **fields) if record.kind == kind else record
+
+
+def read_results(directory):
+    results = [json.loads(file.read_bytes()) for file in directory.glob("allure-results/*-result.json")]
+    return {result["fullName"].partition(": ")[2]: result for result in results}
+
+
+@pytest.mark.parametrize("run", ["recovery", "refused", "interrupted"])
+def test_the_three_reports_agree(tmp_path: Path, run: str) -> None:
+    sealed_runs.write_run(tmp_path, RUNS[run])
+    page = words(Page(write_all(tmp_path).read_text()).text)
+    summary = json.loads((tmp_path / "summary.json").read_bytes())
+    results = read_results(tmp_path)
+    environment = words((tmp_path / "allure-results/environment.properties").read_text().replace("\\ ", " "))
+
+    assert {"what_broke", "left_to_do"} <= set(summary["account"])
+    for name, answer in summary["account"].items():
+        label, headline, detail = answer["label"], answer["headline"], visible(answer["detail"])
+        assert words(label + headline + detail) in page
+        assert words(f"{label} = {headline}. {detail}") in environment
+        result = results[f"account[{name}]"]
+        assert result["name"] == f"{label}: {headline}"
+        assert result["status"] == ("unknown" if answer["needs_attention"] else "passed")
+
+    steps = [result for name, result in results.items() if not name.startswith(("account[", "survey["))]
+    assert len(steps) == sum(summary["steps"].values())
+    assert Counter(step["status"] for step in steps)["passed"] == summary["steps"].get("passed", 0)
+    counts = results["account[run]"]["name"]
+    for outcome, count in summary["steps"].items():
+        assert f"{count} {outcome}" in counts
+        assert words(f"{count} {outcome}") in page
+    assert f", {summary['changes_made']} change" in counts
+    assert counts.endswith(duration(summary["seconds"]))
+    assert words(f"Duration{duration(summary['seconds'])}") in page
+    began = min(result["start"] for result in results.values())
+    assert results["account[run]"]["stop"] - began == pytest.approx(summary["seconds"] * 1000, abs=1)
+
+
+def test_allure_does_not_show_a_possible_loss_as_a_full_success(tmp_path: Path) -> None:
+    write(tmp_path, changing=with_fields("verdict", loss=str(Loss(unread=Unread.UNKNOWN))))
+    loss = read_results(tmp_path)["account[data_loss]"]
+    assert (loss["name"], loss["status"]) == ("Data loss: Unknown", "unknown")
+    assert "Data loss: Unknown" in json.loads((tmp_path / "allure-results/executor.json").read_bytes())["reportName"]
+    first = (tmp_path / "allure-results/environment.properties").read_text().splitlines()[:4]
+    assert [line.partition(" = ")[0] for line in first] == [
+        r"What\ broke",
+        r"Is\ it\ over",
+        r"Data\ loss",
+        r"Left\ to\ do",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("loss", "headline"),
+    [
+        (NO_LOSS, "None"),
+        (replace(NO_LOSS, uninspected=("b",)), "Unknown"),
+        (replace(NO_LOSS, has_replaced_writes=True), "Unknown"),
+        (replace(NO_LOSS, other_histories="The writes of b are lost."), "Unknown"),
+        (replace(NO_LOSS, earlier=("The writes of an earlier survivor are lost.",)), "Unknown"),
+        (replace(NO_LOSS, left_out=("b",)), "Unknown"),
+        (Loss(unread=Unread.UNKNOWN), "Unknown"),
+        (SINCE_FORCED, "Unknown"),
+        (JOIN_ROLLBACK_LOSS, "Unknown"),
+    ],
+)
+def test_the_headline_is_none_only_if_nothing_can_be_lost(tmp_path: Path, loss: Loss, headline: str) -> None:
+    answer = account_of(write(tmp_path, changing=with_fields("verdict", loss=str(loss)))).answers["data_loss"]
+    assert (answer.headline, answer.needs_attention) == (headline, headline != "None")
+
+
+@pytest.mark.parametrize(("unread", "headline"), [(Unread.ALL_READ, "12 keys"), (Unread.UNKNOWN, "12 keys or more")])
+def test_discarded_keys_are_counted(tmp_path: Path, unread: Unread, headline: str) -> None:
+    def change(record):
+        record = with_fields("host", reached=True)(record)
+        return with_fields("verdict", loss=str(Loss(unread=unread)))(record)
+
+    report = write(tmp_path, adding=[KeysDiscarded(("b",), only_count=10, changed_count=2)], changing=change)
+    assert account_of(report).answers["data_loss"].headline == headline
+    assert summarize(report)["lost_keys"] == 12
+
+
+def test_a_later_count_of_the_keys_replaces_the_surveys_revision(tmp_path: Path) -> None:
+    stores = [("before", SURVIVOR, 40), ("before", SURVIVOR, 41, 1200), ("after", SURVIVOR, 10**9, 1201)]
+    report = write(tmp_path, adding=[StoreMeasured(*store) for store in stores])
+    assert account_of(report).answers["keys"].headline == "1,200 before, 1,201 after"
+    assert (summarize(report)["revision_before"], summarize(report)["revision_after"]) == (41, 10**9)
+
+
+def test_the_list_of_discarded_keys_has_the_count_from_before(tmp_path: Path) -> None:
+    records = [StoreMeasured("before", SURVIVOR, 40), KeysDiscarded((SURVIVOR,), key_count=7, revision=42)]
+    summary = summarize(write(tmp_path, adding=records))
+    assert (summary["keys_before"], summary["revision_before"], summary["keys_after"]) == (7, 42, None)
+
+
+def test_a_missing_member_and_a_manual_task_need_attention(tmp_path: Path) -> None:
+    write(tmp_path, changing=with_fields("ended", missing=("b",), by_hand=("Restart the API server on b.",)))
+    flagged = {result["name"] for result in read_results(tmp_path).values() if result["status"] == "unknown"}
+    assert {"Is it over: Yes, without 1 member", "Left to do: 1 task"} <= flagged
+
+
+@pytest.mark.parametrize(("copy", "headline"), [("", "Only on the hosts"), ("backup/a", "Copied off the hosts")])
+def test_the_account_says_whether_a_backup_has_left_the_hosts(tmp_path: Path, copy: str, headline: str) -> None:
+    report = write(tmp_path, changing=with_fields("backup", copy=copy))
+    assert account_of(report).answers["backups"].headline == headline
+
+
+def test_an_inventory_without_confirmation_means_that_nobody_was_asked(tmp_path: Path) -> None:
+    page = Page(render_page(write(tmp_path, changing=with_fields(Confirmed.kind, how=NOT_ASKED)))).text
+    assert "Nobody was asked" in page
+    assert "Confirmed by" not in page
+
+
+def test_an_unsealed_copy_does_not_say_that_it_is_signed(tmp_path: Path) -> None:
+    write(tmp_path / "run", changing=with_fields("ended", signer="SHA256:key"))
+    assert re.search("signed", (tmp_path / "run/report.html").read_text(), re.IGNORECASE)
+    (tmp_path / "copy").mkdir()
+    shutil.copy(tmp_path / "run/journal.jsonl", tmp_path / "copy")
+    render_missing(tmp_path / "copy")
+    page = Page((tmp_path / "copy/report.html").read_text()).text
+    assert "SHA256:key" not in page
+    assert "not sealed" in page
+
+
+def test_the_time_without_writes_is_that_of_the_key_facts(tmp_path: Path) -> None:
+    parts = (recoveries.survey(leader_lost=recoveries.LEADER_LOST), recoveries.forced(), recoveries.recovered())
+    report = recoveries.write_run(tmp_path, recoveries.FIRST, *parts)
+    assert str(account_of(report).answers["is_over"]) == "Yes. Writes were impossible for about 10 min 22 s."
+    assert summarize(report)["seconds_without_writes"] == summarize(report)["seconds_without_quorum"] == 622
