@@ -116,7 +116,8 @@ def ask(run: BaseRun, config: pytest.Config, write: Write, text: str, file: str 
 
     if not run.inventory.confirm or run.request.confirm == cluster:
         how = f"--confirm {cluster}" if run.inventory.confirm else NOT_ASKED
-        write(("" if is_brief(config) else "\n") + f"Confirmed by {how}.", "")
+        said = f"Confirmed by {how}." if run.inventory.confirm else f"Nobody is asked, because of {how}."
+        write(("" if is_brief(config) else "\n") + said, "")
         record(how, given=True)
         return
     try:

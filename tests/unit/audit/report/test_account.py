@@ -73,13 +73,15 @@ def test_the_three_reports_agree(tmp_path: Path, run: str) -> None:
         assert words(f"{count} {outcome}") in page
     assert f", {summary['changes_made']} change" in counts
     assert counts.endswith(duration(summary["seconds"]))
-    assert words(f"Duration{duration(summary['seconds'])}") in page
-    began = min(result["start"] for result in results.values())
+    assert re.search(f"Duration(tothelastrecord)?{words(duration(summary['seconds']))}", page)
+    began = results["account[what_broke]"]["start"]
     assert results["account[run]"]["stop"] - began == pytest.approx(summary["seconds"] * 1000, abs=1)
 
 
 def test_allure_does_not_show_a_possible_loss_as_a_full_success(tmp_path: Path) -> None:
-    write(tmp_path, changing=with_fields("verdict", loss=str(Loss(unread=Unread.UNKNOWN))))
+    recoveries.write_run(tmp_path, recoveries.FIRST, recoveries.survey(), recoveries.forced(), recoveries.recovered())
+    tmp_path /= recoveries.FIRST
+    write_all(tmp_path)
     loss = read_results(tmp_path)["account[data_loss]"]
     assert (loss["name"], loss["status"]) == ("Data loss: Unknown", "unknown")
     assert "Data loss: Unknown" in json.loads((tmp_path / "allure-results/executor.json").read_bytes())["reportName"]
