@@ -114,6 +114,11 @@ class Change(ABC, Generic[Access]):
         """The path of the one file that this change removes; empty for other kinds of change."""
         return ""
 
+    @property
+    def keys_tested_in_copy(self) -> tuple[str, ...]:
+        """After `do`, the test keys that it has written and deleted in a copy that is to become a member's data."""
+        return ()
+
     @abstractmethod
     def do(self, shell: Access) -> bool:
         """Apply the change. Return True if it was needed, and False if it was already applied.

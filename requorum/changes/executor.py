@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 from requorum.audit.journal.file import Journal, JournalError
-from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ProbeWritten
 from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell, describe_failure
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.facts.client_host import ClientHostFacts
@@ -207,6 +207,8 @@ class Executor:
     def _execute(self, change: Change) -> None:
         was_needed = self._send(change, change.do)
         self._record_result(change, "done" if was_needed else "held")
+        for key in change.keys_tested_in_copy:
+            self._journal.add(ProbeWritten(self._step, change.host, key, "done", is_in_copy=True))
 
     def _send(self, change: Change, send: Callable[[Shell], _Reply]) -> _Reply:
         """Journal the intent and send the change. If there is no usable reply, journal that and stop."""

@@ -18,7 +18,7 @@ from typing import IO, Any, TypeVar
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
-from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode
+from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode, ProbeWritten
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -152,6 +152,14 @@ class BaseRun(ABC):
         finally:
             del self._running[host]
             self._step.set("")
+
+    @contextmanager
+    def writing_test_key(self, host: str, key: str) -> Iterator[None]:
+        """Journal that the block writes and deletes a test key. If the block raises, the result stays unknown."""
+        step = self.step_on(host)
+        self.journal.add(ProbeWritten(step, host, key, "unknown"))
+        yield
+        self.journal.add(ProbeWritten(step, host, key, "done"))
 
     @property
     def current_diagnosis(self) -> Diagnosis:

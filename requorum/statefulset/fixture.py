@@ -229,9 +229,11 @@ class StatefulSet:
 
     def accepts_write(self) -> bool:
         """Write a test key, and delete it again."""
-        etcdctl = self._etcdctl(self.work.kept[0])
-        etcdctl.run("put", PROBE, self.run.name)
-        return etcdctl.run("del", PROBE).strip() == "1"
+        member = self.work.kept[0]
+        etcdctl = self._etcdctl(member)
+        with self.run.writing_test_key(member, PROBE):
+            etcdctl.run("put", PROBE, self.run.name)
+            return etcdctl.run("del", PROBE).strip() == "1"
 
     @property
     def was_writable(self) -> bool:

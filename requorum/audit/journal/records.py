@@ -389,6 +389,20 @@ class ChangeEnded:
 
 
 @dataclass(frozen=True)
+class ProbeWritten:
+    """Requorum writes a test key to etcd and deletes it again. That is no change: it is in no plan, and is not counted."""
+
+    kind: ClassVar[str] = "test-key"
+    step: str
+    host: str
+    key: str
+    result: Literal["unknown", "done"]
+    """"unknown" is recorded before each attempt, and "done" after one that has succeeded."""
+    is_in_copy: bool = False
+    """It was sent to a sandbox etcd, whose data is to replace the member's. That etcd's answer is not known."""
+
+
+@dataclass(frozen=True)
 class WaitBegan:
     kind: ClassVar[str] = "wait-began"
     step: str
@@ -562,6 +576,7 @@ Record = (
     | CommandRan
     | ChangeIntended
     | ChangeEnded
+    | ProbeWritten
     | WaitBegan
     | HostAwaited
     | Noted

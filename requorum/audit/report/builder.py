@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from requorum.audit.journal import records
-from requorum.audit.journal.changes import ChangeLog, CommandReport
+from requorum.audit.journal.changes import ChangeLog, ChangeReport, CommandReport
 from requorum.audit.journal.file import START, Entry
 from requorum.audit.plan_comparison import compare
 from requorum.audit.report.discarded import merge_alike
@@ -41,6 +41,8 @@ class _Step:
     log: ChangeLog = field(default_factory=ChangeLog)
     open_sections: dict[str, tuple[SectionReport, PhaseReport | None]] = field(default_factory=dict)
     """Each with the phase that contains it. The events of a phase inside a section stay with that phase."""
+    open_writes: dict[tuple[str, str], ChangeReport] = field(default_factory=dict)
+    """By host and key, the test writes that have not succeeded yet."""
 
     @property
     def _open_phase(self) -> PhaseReport | None:
@@ -56,8 +58,8 @@ class _Step:
 
     def add(self, entry: Entry) -> None:
         record, events = entry.record, self._open_events
-        if not isinstance(record, records.CommandRan):  # polling commands do not end a wait
-            last = next((event for event in reversed(events) if not isinstance(event, CommandReport)), None)
+        if not isinstance(record, (records.CommandRan, records.ProbeWritten)):  # polling does not end a wait
+            last = next((event for event in reversed(events) if not _is_polling(event)), None)
             if isinstance(last, WaitReport):
                 last.until = last.until or entry.at
         match record:
@@ -71,6 +73,8 @@ class _Step:
                 known = len(self.log.changes)
                 self.log.add(record, entry.number, entry.at)
                 events.extend(self.log.changes[known:])
+            case records.ProbeWritten():
+                self._add_test_write(entry, record)
             case records.WaitBegan():
                 events.append(WaitReport(entry.at, "", record.what, record.seconds))
             case records.Noted():
@@ -95,6 +99,25 @@ class _Step:
         change = next((one for one in reversed(self.log.running) if one.host == record.host), None)
         (change.commands if change else self._open_events).append(command)
 
+    def _add_test_write(self, entry: Entry, record: records.ProbeWritten) -> None:
+        """Add a write of a test key. The attempts up to the first success are shown as one write."""
+        place = record.host, record.key
+        write = self.open_writes.get(place)
+        if write is None:
+            title = f"Write and delete the test key {record.key}"
+            if record.is_in_copy:
+                title += " in the copy, if etcd accepts writes there"
+            write = ChangeReport(entry.number, record.step, record.host, record.key, title, entry.at, title=title)
+            write.is_test_write = True
+            write.detail = "No attempt is known to have succeeded. The key may still exist."
+            self.open_writes[place] = write
+            self._open_events.append(write)
+        if record.result == "done":
+            write.ended = entry.at
+            write.result = "done"
+            write.detail = ""
+            del self.open_writes[place]
+
     def _end_phase(self, entry: Entry, record: records.PhaseEnded) -> None:
         phase = self._open_phase
         if phase is None or (phase.kind, phase.text) != (record.word, record.text):
@@ -103,6 +126,10 @@ class _Step:
         phase.ended, phase.outcome = entry.at, record.outcome
         phase.expected, phase.found, phase.advice = record.expected, record.found, record.advice
         phase.codes = record.codes
+
+
+def _is_polling(event: Event) -> bool:
+    return isinstance(event, CommandReport) or (isinstance(event, ChangeReport) and event.is_test_write)
 
 
 class _Builder:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import base64
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
 from requorum.changes import ScriptChange, sandbox
@@ -39,7 +39,8 @@ _COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compa
 _RAFT_SNAPSHOT = re.compile(r"^[0-9a-f]{16}-([0-9a-f]{16})\.snap$", re.MULTILINE)
 """Matches the file name of a Raft snapshot, and captures its index."""
 
-_WRITE_TEST_KEY = f"! request put {PROBE}/bump x || request del {PROBE}/bump"
+_TEST_KEY = f"{PROBE}/bump"
+_WRITE_TEST_KEY = f"! request put {_TEST_KEY} x || request del {_TEST_KEY}"
 """Comes before any client's write. If etcd refuses the key, the later comparison only takes longer."""
 
 _FORCE = "--force-new-cluster"
@@ -93,7 +94,13 @@ class StageBump(ScriptChange):
     """None if the data has been forced already."""
     report: str = ""
     """The file that receives the `ForcedCopy`. An earlier one describes another copy, so it is removed even without `force`."""
+    test_keys: set[str] = field(default_factory=set, repr=False, compare=False)
+    """Receives the test key if the copy gets one, which depends on the size of the copied database."""
     takes_host_lock: ClassVar[bool] = True
+
+    @property
+    def keys_tested_in_copy(self) -> tuple[str, ...]:
+        return tuple(self.test_keys)
 
     def describe(self) -> str:
         if self.record is None:
@@ -157,6 +164,7 @@ ls "$part/member/snap" || return 1"""
         query = _verify(revision)
         if needs_test_key(self.version, db.size):
             query += f"\n{_WRITE_TEST_KEY}"
+            self.test_keys.add(_TEST_KEY)
         parts = [
             _require_flushed(db),
             _write_marks(marks, revision),

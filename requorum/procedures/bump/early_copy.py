@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import os
 from concurrent.futures import Future
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar
 
 from requorum.changes import sandbox
@@ -118,7 +118,7 @@ class EarlyCopy:
             raise UnusableCopyError("the survivor's database or its backup has another revision")
         if remote.run(harmless(self._compare_wal()), seconds=120).exit != 0:
             raise UnusableCopyError("its WAL differs from the survivor's")
-        return AdoptCopy(**fields_of(wanted))
+        return AdoptCopy(**fields_of(replace(wanted, test_keys=self.change.test_keys)))
 
     def _compare_wal(self) -> str:
         """Return the command that succeeds if the copy has the survivor's records, and etcd has kept the one after them."""
