@@ -14,7 +14,7 @@ from requorum.audit.report.conclusion import Conclusion, conclude
 from requorum.audit.report.loss import assess_loss
 from requorum.audit.report.model import NoteReport, Report
 from requorum.audit.report.recovery import Recovery, found_quorum, recovery_of
-from requorum.audit.text import first_line, plural
+from requorum.audit.text import plural
 from requorum.audit.times import between, whole_seconds
 
 
@@ -78,6 +78,8 @@ def account_of(report: Report) -> Account:
         "backups": _backups(report, recovery),
         "decisions": _decisions(recovery),
     }
+    if report.chain.fault:  # The records after the fault may contradict any of them.
+        answers = {"is_over": Answer("Is it over", "Unknown", "The journal fails verification.", "bad")}
     return Account(
         conclusion=conclusion,
         recovery=recovery,
@@ -183,7 +185,7 @@ def _list_tasks(report: Report) -> tuple[str, ...]:
 
 def _left_to_do(report: Report, conclusion: Conclusion, tasks: tuple[str, ...]) -> Answer:
     label = "Left to do"
-    details = [first_line(task, 160) for task in tasks]
+    details = list(tasks)
     if conclusion.tone == "bad":
         is_interrupted = conclusion.headline == "INTERRUPTED"
         headline = f"Resume the {report.terms.confirmed}" if is_interrupted else "Fix the cause and rerun"
@@ -243,6 +245,6 @@ def _decisions(recovery: Recovery) -> Answer | None:
     decided = [run for run in recovery.runs if run.decisions]
     if not decided:
         return None
-    operators = ", ".join(dict.fromkeys(run.operator for run in decided))
+    operators = ", ".join(dict.fromkeys(run.operator.partition("@")[0] for run in decided))
     details = [sentence for run in decided for sentence in run.decisions]
     return Answer("Who decided", operators, "\n".join(dict.fromkeys(details)))

@@ -55,9 +55,6 @@ _STATUS: dict[Outcome, str] = {
     "deferred": Status.SKIPPED, "skipped": Status.SKIPPED, "not reached": Status.SKIPPED,
 }  # fmt: skip
 
-_ACCOUNT = "Account"
-"""The suite that has the account. Allure's first page lists results, so the answers are results too."""
-
 _CATEGORIES = (
     ("Needs attention", Status.UNKNOWN, "(?s).*"),
     ("Blocked: an earlier step failed", Status.SKIPPED, "(?s)^BLOCKED.*"),
@@ -85,6 +82,7 @@ class _Writer:
     """Write the results and attachments of one run into a directory."""
 
     directory: Path
+    cluster: str
     run: str
     last: str
 
@@ -169,10 +167,10 @@ class _Writer:
         self.add_events(item, phase.events)
         return item
 
-    def step(self, report: Report, step: StepReport, order: int) -> TestResult:
+    def step(self, step: StepReport, order: int) -> TestResult:
         began = step.began or step.ended or self.last
         title = f"{step.name} [{'control node' if step.host == _CONTROL_NODE else step.host}]"
-        result = self._result(report, step.id, title, step.stage or "Steps", step.host, order)
+        result = self._result(step.id, title, [self.cluster, step.stage or "Steps"], step.host, order)
         result.status = _STATUS[step.outcome]
         result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
         result.statusDetails = _reason(step)
@@ -183,7 +181,7 @@ class _Writer:
         return result
 
     def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
-        result = self._result(report, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
+        result = self._result(f"survey[{host}]", f"Survey [{host}]", [self.cluster, "Survey"], host, 0)
         surveyed = next((s for s in report.hosts if s.record.host == host), None)
         reached = surveyed is None or surveyed.record.reached
         result.status = Status.PASSED if reached else Status.SKIPPED
@@ -203,19 +201,23 @@ class _Writer:
         return result
 
     def answer(self, report: Report, name: str, answer: Answer, position: int) -> TestResult:
-        """An answer that needs attention is not a failed step, but it must keep Allure from showing 100 %."""
-        result = self._result(report, f"account[{name}]", f"{answer.label}: {answer.headline}", _ACCOUNT, "", 0)
+        """Return an answer as a suite of its own, because Allure's first page shows only the names of the suites.
+
+        An answer that needs attention is not a failed step, but it must keep Allure from showing 100 %.
+        """
+        title = f"{answer.label}: {answer.headline}"
+        result = self._result(f"account[{name}]", title, [title], "", 0)
         result.status = Status.UNKNOWN if answer.needs_attention else Status.PASSED
-        result.statusDetails = StatusDetails(message=visible(f"{answer.label}: {answer}"))
+        result.statusDetails = StatusDetails(message=visible(str(answer)))
         result.start = result.stop = milliseconds(report.began) + position  # Allure sorts by start time
         return result
 
-    def _result(self, report: Report, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
-        cluster = report.run.cluster if report.run else "unknown cluster"
-        result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{cluster}: {name}")
-        result.testCaseId = result.historyId = _id(cluster, name)
-        result.titlePath = [cluster, visible(suite)]
-        labels = {"parentSuite": cluster, "suite": suite, "target": host, "order": str(order), "framework": "requorum"}
+    def _result(self, name: str, title: str, suites: list[str], host: str, order: int) -> TestResult:
+        result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{self.cluster}: {name}")
+        result.testCaseId = result.historyId = _id(self.cluster, name)
+        result.titlePath = [visible(suite) for suite in suites]
+        labels = dict(zip(("parentSuite", "suite"), suites, strict=False))
+        labels |= {"target": host, "order": str(order), "framework": "requorum"}
         result.labels = [Label(name=key, value=visible(value)) for key, value in labels.items() if value]
         result.parameters = [Parameter(name="host", value=visible(host))] if host else []
         return result
@@ -306,7 +308,7 @@ def write_results(report: Report, directory: Path) -> None:
     """
     if report.run is None:
         return
-    writer = _Writer(directory, report.run.run, report.last)
+    writer = _Writer(directory, report.run.cluster, report.run.run, report.last)
     account = account_of(report)
     answers = account.answers | {"run": _describe_run(account)}
     for position, (name, answer) in enumerate(answers.items()):
@@ -318,7 +320,7 @@ def write_results(report: Report, directory: Path) -> None:
         writer.result(writer.survey(report, host, events))
     latest = 0
     for order, step in enumerate(report.steps, start=1):
-        result = writer.step(report, step, order)
+        result = writer.step(step, order)
         if not step.began:  # Allure sorts by start time, and steps that did not run end in the same millisecond
             result.start = result.stop = max(result.start, latest + 1)
         latest = max(latest, result.start)

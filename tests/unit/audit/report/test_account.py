@@ -58,10 +58,11 @@ def test_the_three_reports_agree(tmp_path: Path, run: str) -> None:
     assert {"what_broke", "left_to_do"} <= set(summary["account"])
     for name, answer in summary["account"].items():
         label, headline, detail = answer["label"], answer["headline"], visible(answer["detail"])
-        assert words(label + headline + detail) in page
+        assert words(label + headline) in page
+        assert all(words(line) in page for line in detail.splitlines() if not line.startswith("Problems:"))
         assert words(f"{label} = {headline}. {detail}") in environment
         result = results[f"account[{name}]"]
-        assert result["name"] == f"{label}: {headline}"
+        assert result["titlePath"] == [result["name"]] == [f"{label}: {headline}"]
         assert result["status"] == ("unknown" if answer["needs_attention"] else "passed")
 
     steps = [result for name, result in results.items() if not name.startswith(("account[", "survey["))]
@@ -171,3 +172,10 @@ def test_the_time_without_writes_is_that_of_the_key_facts(tmp_path: Path) -> Non
     report = recoveries.write_run(tmp_path, recoveries.FIRST, *parts)
     assert str(account_of(report).answers["is_over"]) == "Yes. Writes were impossible for about 10 min 22 s."
     assert summarize(report)["seconds_without_writes"] == summarize(report)["seconds_without_quorum"] == 622
+
+
+def test_a_broken_journal_answers_nothing(tmp_path: Path) -> None:
+    write(tmp_path, changing=with_fields("verdict", loss=str(NO_LOSS)))
+    journal = tmp_path / "journal.jsonl"
+    journal.write_bytes(journal.read_bytes() + b"{}\n")
+    assert [answer.headline for answer in account_of(read_report(tmp_path)).answers.values()] == ["Unknown"]

@@ -61,6 +61,7 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
     assert allure_page.find_allure() is not None
 
     steps = read_report(folder).steps
+    answers = account_of(read_report(folder)).answers.values()
     requests, errors = [], []
     expect.set_options(timeout=BROWSER_TIMEOUT_MS)
     with sync_playwright() as playwright:
@@ -70,11 +71,11 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
         page.on("request", lambda request: requests.append(request.url))
         page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
         page.goto(Path(shutil.copy(file, tmp_path / "alone.html")).as_uri())
-        for answer in account_of(read_report(folder)).answers.values():
+        for answer in answers:
             expect(page.get_by_text(f"{answer.label}: {answer.headline}").first).to_be_visible()
         sections, leaves = page.get_by_test_id("tree-section"), page.get_by_test_id("tree-leaf-title")
-        expect(sections).to_have_count(3 + len({step.stage for step in steps}))
-        for section in reversed(sections.all()[1:]):
+        expect(sections).to_have_count(len(answers) + 3 + len({step.stage for step in steps}))
+        for section in reversed(sections.all()[len(answers) + 2 :]):
             shown = leaves.count()
             section.click()
             expect(leaves).not_to_have_count(shown)
