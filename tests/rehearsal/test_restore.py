@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
@@ -71,7 +72,9 @@ def test_backup_total_loss_and_restore(lab3: Lab, tmp_path: Path) -> None:
     corrupt(lab3, lab3.hosts)
     old_data = data_files(lab3)
 
-    assert_succeeded(run(lab3, "--restore", str(backup)), "3 of 3 members", "50 keys")
+    done = run(lab3, "--restore", str(backup))
+    assert_succeeded(done, "3 of 3 members", "50 keys")
+    assert json.loads(done.report.with_name("summary.json").read_bytes())["keys_after"] == 50
     assert_restored(lab3, original)
     assert data_files(lab3, MOVED_ASIDE) == old_data
 

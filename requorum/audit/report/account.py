@@ -14,7 +14,7 @@ from requorum.audit.report.conclusion import Conclusion, conclude
 from requorum.audit.report.loss import assess_loss
 from requorum.audit.report.model import NoteReport, Report
 from requorum.audit.report.recovery import Recovery, found_quorum, recovery_of
-from requorum.audit.text import plural
+from requorum.audit.text import first_line, plural
 from requorum.audit.times import between, whole_seconds
 
 
@@ -102,6 +102,9 @@ def _what_broke(report: Report, first: RunOutline) -> Answer:
         hosts_by_fault.setdefault(fault, []).append(host)
     details = [f"{', '.join(hosts)}: {fault}" for fault, hosts in hosts_by_fault.items()]
     details += [f"Repair: {repair.title} ({', '.join(repair.hosts)})." for repair in report.repairs]
+    if not details:
+        phases = (step.failed_phase for step in report.steps if step.outcome == "failed")
+        details = [first_line(phase.found, 200) for phase in phases if phase and phase.found][:1]
     return Answer("What broke", _name_fault(report, first), "\n".join(details))
 
 
@@ -120,7 +123,7 @@ def _name_fault(report: Report, first: RunOutline) -> str:
         return "An alarm blocked writes"
     if first.faults:
         return f"{plural(len(first.faults), 'member')} failed"
-    if report.is_restore:
+    if report.snapshot:
         return "A restore was requested"
     has_problem = report.repairs or first.verdict != "healthy" or (report.ended and report.ended.exit)
     return "A problem was found" if has_problem else "Nothing"
@@ -171,6 +174,8 @@ def _is_over(
         return Answer(label, "Not finished", f"A write was verified before the run stopped. {detail}".rstrip(), "bad")
     if run.mode == "abort" and conclusion.tone != "bad":
         return Answer(label, "Rolled back", f"The fault is not repaired. {detail}".rstrip(), "warn")
+    if found_quorum(first) and len(recovery.runs) == 1 and not report.effective_changes:
+        return Answer(label, "Not started", detail, "bad")
     return Answer(label, "No", detail, "bad")
 
 

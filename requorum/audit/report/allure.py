@@ -56,11 +56,11 @@ _STATUS: dict[Outcome, str] = {
 }  # fmt: skip
 
 _CATEGORIES = (
-    ("Needs attention", Status.UNKNOWN, "(?s).*"),
+    ("Needs attention", Status.BROKEN, "(?s)^NEEDS ATTENTION.*"),
     ("Blocked: an earlier step failed", Status.SKIPPED, "(?s)^BLOCKED.*"),
     ("Skipped: not evaluated", Status.SKIPPED, "(?s)^SKIPPED.*"),
     ("Not reached", Status.SKIPPED, "(?s)^NOT REACHED.*"),
-    ("Interrupted: the state may be unknown", Status.BROKEN, "(?s).*"),
+    ("Interrupted: the state may be unknown", Status.BROKEN, "(?s)^(?!NEEDS ATTENTION).*"),
     ("Precondition: the step changed nothing", Status.FAILED, "(?s)^precondition.*"),
     ("Action: the state may be unknown", Status.FAILED, "(?s)^action.*"),
     ("Postcondition: verification failed", Status.FAILED, "(?s)^postcondition.*"),
@@ -203,12 +203,13 @@ class _Writer:
     def answer(self, report: Report, name: str, answer: Answer, position: int) -> TestResult:
         """Return an answer as a suite of its own, because Allure's first page shows only the names of the suites.
 
-        An answer that needs attention is not a failed step, but it must keep Allure from showing 100 %.
+        An answer that needs attention is `broken`. With the status `unknown`, Allure 2 would still show 100 %.
         """
         title = f"{answer.label}: {answer.headline}"
         result = self._result(f"account[{name}]", title, [title], "", 0)
-        result.status = Status.UNKNOWN if answer.needs_attention else Status.PASSED
-        result.statusDetails = StatusDetails(message=visible(str(answer)))
+        result.status = Status.BROKEN if answer.needs_attention else Status.PASSED
+        prefix = "NEEDS ATTENTION: " if answer.needs_attention else ""
+        result.statusDetails = StatusDetails(message=visible(f"{prefix}{answer}"))
         result.start = result.stop = milliseconds(report.began) + position  # Allure sorts by start time
         return result
 

@@ -63,7 +63,7 @@ def test_the_three_reports_agree(tmp_path: Path, run: str) -> None:
         assert words(f"{label} = {headline}. {detail}") in environment
         result = results[f"account[{name}]"]
         assert result["titlePath"] == [result["name"]] == [f"{label}: {headline}"]
-        assert result["status"] == ("unknown" if answer["needs_attention"] else "passed")
+        assert result["status"] == ("broken" if answer["needs_attention"] else "passed")
 
     steps = [result for name, result in results.items() if not name.startswith(("account[", "survey["))]
     assert len(steps) == sum(summary["steps"].values())
@@ -84,7 +84,7 @@ def test_allure_does_not_show_a_possible_loss_as_a_full_success(tmp_path: Path) 
     tmp_path /= recoveries.FIRST
     write_all(tmp_path)
     loss = read_results(tmp_path)["account[data_loss]"]
-    assert (loss["name"], loss["status"]) == ("Data loss: Unknown", "unknown")
+    assert (loss["name"], loss["status"]) == ("Data loss: Unknown", "broken")
     assert "Data loss: Unknown" in json.loads((tmp_path / "allure-results/executor.json").read_bytes())["reportName"]
     first = (tmp_path / "allure-results/environment.properties").read_text().splitlines()[:4]
     assert [line.partition(" = ")[0] for line in first] == [
@@ -140,7 +140,7 @@ def test_the_list_of_discarded_keys_has_the_count_from_before(tmp_path: Path) ->
 
 def test_a_missing_member_and_a_manual_task_need_attention(tmp_path: Path) -> None:
     write(tmp_path, changing=with_fields("ended", missing=("b",), by_hand=("Restart the API server on b.",)))
-    flagged = {result["name"] for result in read_results(tmp_path).values() if result["status"] == "unknown"}
+    flagged = {result["name"] for result in read_results(tmp_path).values() if result["status"] == "broken"}
     assert {"Is it over: Yes, without 1 member", "Left to do: 1 task"} <= flagged
 
 
