@@ -63,6 +63,8 @@ def test_the_commands_of_the_readme_work(tmp_path: Path) -> None:
     summary = json.loads(page.with_name("summary.json").read_bytes())
     assert (summary["cluster"], summary["verdict"], summary["exit"]) == (example.CLUSTER, "lost", 0)
     assert summary["operator"] == f"root@{example.CONTROL_NODE}"
+    assert "typed on the terminal" in summary["account"]["decisions"]["detail"]
+    assert (summary["keys_before"], summary["keys_after"]) == (example.ORDERS + 1, example.ORDERS + 1)
     assert "DAMAGED" in inspect.stdout
     assert get.stdout == '/app/orders/100\n{"order": 100, "state": "paid"}\n'
     # Git ignores what is written to reports/.
