@@ -13,7 +13,7 @@ from requorum.audit.journal.records import BackupVerified, RunOutline, StoreMeas
 from requorum.audit.report.conclusion import Conclusion, conclude
 from requorum.audit.report.loss import assess_loss
 from requorum.audit.report.model import NoteReport, Report
-from requorum.audit.report.recovery import Recovery, found_quorum, recovery_of
+from requorum.audit.report.recovery import RESTORE, Recovery, found_quorum, recovery_of
 from requorum.audit.text import first_line, plural
 from requorum.audit.times import between, whole_seconds
 
@@ -73,7 +73,7 @@ def account_of(report: Report) -> Account:
         "what_broke": _what_broke(report, first),
         "is_over": _is_over(report, recovery, conclusion, first, seconds_without_writes),
         "data_loss": loss and Answer(loss.label, loss.headline, loss.detail, "good" if loss.is_none else "warn"),
-        "left_to_do": _left_to_do(report, conclusion, tasks),
+        "left_to_do": _left_to_do(report, conclusion, first, tasks),
         "keys": _keys(before, after),
         "backups": _backups(report, recovery),
         "decisions": _decisions(recovery),
@@ -114,7 +114,7 @@ def _name_fault(report: Report, first: RunOutline) -> str:
     if first.verdict == "lost":
         return "Quorum was lost"
     if first.verdict == "undelete":
-        return "Keys were deleted"
+        return "An undelete was requested"
     if first.verdict == "unfinished" and not first.faults:
         return "A recovery was unfinished"
     if not found_quorum(first):
@@ -136,12 +136,21 @@ def _was_seen(run: RunOutline) -> bool:
     return any(change.state not in ("unknown", "unreachable") for change in run.states)
 
 
+def _had_fault(first: RunOutline) -> bool:
+    """Return whether a rollback leaves something to repair. A restore may also begin on a healthy cluster."""
+    return first.verdict != RESTORE or bool(first.faults or first.alarm_until) or not found_quorum(first)
+
+
 def _count_seconds_without_writes(recovery: Recovery) -> float | None:
     """Add the time under an alarm to that without quorum. An alarm's start is unknown, so it counts from the survey."""
     periods = [recovery.seconds_without_quorum]
     for run in recovery.runs:
         if run.alarm_until and not run.writable_at:
             periods.append(between(run.surveyed_at, run.alarm_until))
+        elif not recovery.outages and not found_quorum(run):
+            # The members only had to be started, so no step has recorded a first write.
+            changes = [change.at for change in run.states if run.surveyed_at < change.at < run.last]
+            periods.append(between(run.surveyed_at, min(changes)) if changes else None)
     known = [seconds for seconds in periods if seconds is not None]
     return round(sum(known), 1) if known else None
 
@@ -153,12 +162,16 @@ def _is_over(
     run = recovery.runs[-1]
     if run.mode not in ("recovery", "abort") or not run.surveyed_at:
         return None  # Such a run does not try to end anything.
+    if run.mode == "abort" and conclusion.tone != "bad" and not report.effective_changes:
+        return None
     detail = ""
     if seconds is not None:
         is_estimated = recovery.accuracy == "estimated" and not any(earlier.alarm_until for earlier in recovery.runs)
         detail = f"Writes were impossible for {'about' if is_estimated else 'at least'} {whole_seconds(seconds)}."
     elif recovery.is_complete and found_quorum(first):
         detail = "No survey found the cluster without quorum."
+    elif report.effective_changes:
+        detail = "How long writes were impossible was not measured."
 
     has_succeeded = conclusion.tone != "bad" and run.mode == "recovery"
     if has_succeeded and conclusion.missing:
@@ -173,6 +186,8 @@ def _is_over(
     if report.writable_at:
         return Answer(label, "Not finished", f"A write was verified before the run stopped. {detail}".rstrip(), "bad")
     if run.mode == "abort" and conclusion.tone != "bad":
+        if not _had_fault(first):
+            return Answer(label, "Rolled back", detail)
         return Answer(label, "Rolled back", f"The fault is not repaired. {detail}".rstrip(), "warn")
     if found_quorum(first) and len(recovery.runs) == 1 and not report.effective_changes:
         return Answer(label, "Not started", detail, "bad")
@@ -188,22 +203,25 @@ def _list_tasks(report: Report) -> tuple[str, ...]:
     return tuple(dict.fromkeys(note.text for note in notes if note.topic == "manual-task"))
 
 
-def _left_to_do(report: Report, conclusion: Conclusion, tasks: tuple[str, ...]) -> Answer:
+def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks: tuple[str, ...]) -> Answer:
     label = "Left to do"
     details = list(tasks)
     if conclusion.tone == "bad":
-        is_interrupted = conclusion.headline == "INTERRUPTED"
-        headline = f"Resume the {report.terms.confirmed}" if is_interrupted else "Fix the cause and rerun"
+        headline = "Fix the cause and rerun"
+        if conclusion.headline == "INTERRUPTED" and report.run and report.run.mode in ("recovery", "abort"):
+            headline = f"Resume the {report.terms.confirmed}"
+        elif conclusion.headline in ("INTERRUPTED", "NOT CONFIRMED"):
+            headline = "Repeat the command"
         if conclusion.codes:
             details.insert(0, f"Problems: {', '.join(conclusion.codes)}.")
         return Answer(label, headline, "\n".join(details), "bad")
     if tasks:
         return Answer(label, plural(len(tasks), "task"), "\n".join(details), "warn")
     if conclusion.tone == "warn":
-        return Answer(label, "1 task", conclusion.explanation, "warn")
+        return Answer(label, "Read the warning", conclusion.explanation, "warn")
     if conclusion.next_command:
         return Answer(label, f"Run the {report.terms.noun}", tone="warn")
-    if report.terms.is_rollback and report.effective_changes:
+    if report.terms.is_rollback and report.effective_changes and _had_fault(first):
         return Answer(label, "Repair the cluster", "It is as it was before the rolled-back run.", "warn")
     return Answer(label, "Nothing", tone="good")
 
@@ -219,9 +237,11 @@ def _keys(before: StoreMeasured | None, after: StoreMeasured | None) -> Answer |
 
 
 def _backups(report: Report, recovery: Recovery) -> Answer | None:
-    backups = [backup for run in recovery.runs for backup in run.backups]
-    if backups:
-        return _describe_backups(backups, report.terms.backups, has_earlier=len(backups) > len(report.backups))
+    # A resumed run verifies the earlier backups again, and may fetch them only then.
+    recorded = sorted((backup for run in recovery.runs for backup in run.backups), key=lambda one: bool(one.copy))
+    if backups := list({(backup.host, backup.place): backup for backup in recorded}.values()):
+        has_earlier = any(backup not in report.backups for backup in backups)
+        return _describe_backups(backups, report.terms.backups, has_earlier=has_earlier)
     # A restore onto empty hosts has nothing to copy, and an abort keeps the backups of the recovery.
     if report.terms.backups or not report.effective_changes:
         return None

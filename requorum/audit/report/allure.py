@@ -190,7 +190,8 @@ class _Writer:
         elif not reached:
             result.statusDetails = StatusDetails(message="The host is unreachable over SSH.")
         self.add_events(result, events)
-        stop = milliseconds(surveyed.at if surveyed else report.began)
+        first = min((step.start for step in result.steps), default=milliseconds(report.began))
+        stop = milliseconds(surveyed.at) if surveyed else first
         result.start = min([stop, *(step.start for step in result.steps)])
         result.stop = max([stop, *(step.stop for step in result.steps)])
         if surveyed:

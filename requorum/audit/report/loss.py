@@ -25,8 +25,8 @@ class Loss:
 
 
 def assess_loss(report: Report, recovery: Recovery) -> Loss | None:
-    """Return what was or may be lost; None for a check, or a healthy cluster that the run has left alone."""
-    if not recovery.concerns(report):
+    """Return what was or may be lost; None for a check, an undelete, or a healthy cluster that the run has left alone."""
+    if not recovery.concerns(report) or recovery.runs[-1].verdict == "undelete":
         return None
     is_forced = any(run.forces for run in recovery.runs)
     has_passed = bool(recovery.no_return.state)

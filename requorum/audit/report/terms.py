@@ -31,7 +31,7 @@ RESTORE = Terms(
     no_return="the restored cluster started",
     passed="The restored cluster has started.",
     not_passed="The restored cluster was not started.",
-    backups="Of the configuration. Old data is moved aside, not copied.",
+    backups="The configuration is backed up. Old data is moved aside, and not copied beforehand.",
 )
 REPLAY = replace(RESTORE, backups="Any old data is backed up before it is moved aside.")
 REPAIR = Terms(

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.legacy import NOT_ASKED
-from requorum.audit.journal.records import Confirmed, KeysDiscarded, StoreMeasured
+from requorum.audit.journal.records import BackupVerified, Confirmed, Ended, KeysDiscarded, StoreMeasured
 from requorum.audit.report.account import account_of
 from requorum.audit.report.html import render_page
 from requorum.audit.report.render import read_report, render_missing, write_all
@@ -179,3 +179,54 @@ def test_a_broken_journal_answers_nothing(tmp_path: Path) -> None:
     journal = tmp_path / "journal.jsonl"
     journal.write_bytes(journal.read_bytes() + b"{}\n")
     assert [answer.headline for answer in account_of(read_report(tmp_path)).answers.values()] == ["Unknown"]
+
+
+HEALTHY = ("serving",) * 3
+
+
+def answers_of(directory, *parts, name=recoveries.FIRST, mode="recovery"):
+    return account_of(recoveries.write_run(directory, name, *parts, mode=mode)).answers
+
+
+def ending(result, verdict):
+    return [(1, Ended(result, 0, verdict, "", recoveries.HOSTS[:3], (), "", ""))]
+
+
+def test_an_undelete_loses_nothing(tmp_path: Path) -> None:
+    parts = (
+        recoveries.survey(HEALTHY, "undelete"),
+        recoveries.step("test_write_keys"),
+        ending("recovered", "undelete"),
+    )
+    assert "data_loss" not in answers_of(tmp_path, *parts)
+
+
+def test_a_backup_that_two_runs_have_verified_counts_once(tmp_path: Path) -> None:
+    backup = BackupVerified("step", recoveries.HOSTS[0], "/backup/data", "", "", "")
+    answers_of(tmp_path, recoveries.survey(), [(0, backup)])
+    fetched = [(0, replace(backup, copy="backup/data.tar"))]
+    answer = answers_of(tmp_path, recoveries.survey(), fetched, name=recoveries.SECOND)["backups"]
+    assert str(answer) == "Copied off the hosts. 1 verified backup, in this run's directory."
+
+
+def test_an_abort_without_changes_has_rolled_nothing_back(tmp_path: Path) -> None:
+    answers = answers_of(tmp_path, recoveries.survey(HEALTHY, "healthy"), ending("aborted", "healthy"), mode="abort")
+    assert "is_over" not in answers
+
+
+@pytest.mark.parametrize(("states", "left"), [(HEALTHY, "Nothing"), (("stopped",) * 3, "Repair the cluster")])
+def test_an_aborted_restore_leaves_only_the_fault_that_it_found(tmp_path: Path, states, left: str) -> None:
+    answers_of(tmp_path, recoveries.survey(states, "restore"), recoveries.step("test_fence", 1))
+    parts = (recoveries.survey(("fenced",) * 3, "unfinished"), recoveries.step("test_undo"), ending("aborted", ""))
+    assert answers_of(tmp_path, *parts, name=recoveries.SECOND, mode="abort")["left_to_do"].headline == left
+
+
+def test_an_interrupted_check_has_no_recovery_to_resume(tmp_path: Path) -> None:
+    answers = answers_of(tmp_path, recoveries.survey(HEALTHY, "healthy"), mode="checks")
+    assert answers["left_to_do"].headline == "Repeat the command"
+
+
+def test_members_that_were_only_stopped_accepted_no_writes_either(tmp_path: Path) -> None:
+    started = recoveries.step("test_start_members")
+    parts = (recoveries.survey(("stopped",) * 3, "restartable"), started, ending("recovered", "restartable"))
+    assert answers_of(tmp_path, *parts)["is_over"].detail == "Writes were impossible for at least 5 s."

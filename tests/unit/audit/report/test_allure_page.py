@@ -75,7 +75,8 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
             expect(page.get_by_text(f"{answer.label}: {answer.headline}").first).to_be_visible()
         sections, leaves = page.get_by_test_id("tree-section"), page.get_by_test_id("tree-leaf-title")
         expect(sections).to_have_count(len(answers) + 3 + len({step.stage for step in steps}))
-        for section in reversed(sections.all()[len(answers) + 2 :]):
+        stages = [one for one in sections.all() if one.inner_text().splitlines()[0] in {step.stage for step in steps}]
+        for section in reversed(stages):
             shown = leaves.count()
             section.click()
             expect(leaves).not_to_have_count(shown)
