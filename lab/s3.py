@@ -79,7 +79,11 @@ def _free_ports() -> dict[str, int]:
 
 
 def _accepts_writes() -> bool:
-    """Create the bucket if necessary, and try a write. The server listens before it has a volume."""
+    """Create the bucket if necessary, and try two writes. The server listens before it has a volume.
+
+    It accepts the first write once it has one volume, and delays the second by about 15 s until it has the others. A
+    test's client would repeat that write, and the server may carry out the first attempt after the object's deletion.
+    """
     import boto3
     from botocore.config import Config
     from botocore.exceptions import BotoCoreError, ClientError
@@ -88,8 +92,9 @@ def _accepts_writes() -> bool:
     try:
         if not client.list_buckets().get("Buckets"):
             client.create_bucket(Bucket=BUCKET)
-        client.put_object(Bucket=BUCKET, Key="ready", Body=bytes(1 << 20))
-        client.delete_object(Bucket=BUCKET, Key="ready")
+        for _ in range(2):
+            client.put_object(Bucket=BUCKET, Key="ready", Body=bytes(1 << 20))
+            client.delete_object(Bucket=BUCKET, Key="ready")
     except (BotoCoreError, ClientError):
         return False
     return True
