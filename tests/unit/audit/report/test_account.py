@@ -230,3 +230,10 @@ def test_members_that_were_only_stopped_accepted_no_writes_either(tmp_path: Path
     started = recoveries.step("test_start_members")
     parts = (recoveries.survey(("stopped",) * 3, "restartable"), started, ending("recovered", "restartable"))
     assert answers_of(tmp_path, *parts)["is_over"].detail == "Writes were impossible for at least 5 s."
+
+
+def test_every_printed_page_has_the_runs_name_as_text_and_a_number(tmp_path: Path) -> None:
+    report = write(tmp_path, changing=with_fields("run", cluster='a"</style>'))
+    style = render_page(report).partition("</style>")[0]
+    assert rf'@bottom-left {{ content: "a\000022 \00003c \00002f style\00003e , run {report.run.run}"; }}' in style
+    assert "counter(page)" in style
