@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from requorum.audit.journal.file import Journal
 from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -155,7 +156,11 @@ def test_report_of_a_discarded_copy_causes_no_differences(etcds: list[Etcd], tmp
         facts = facts_of(member)
         resumed = SimpleNamespace(
             survivor=SimpleNamespace(name=facts.name, surveyed=facts, status=SimpleNamespace(revision=revision)),
-            run=SimpleNamespace(inventory=inventory(), remotes={facts.name: FakeHost(member)}),
+            run=SimpleNamespace(
+                inventory=inventory(),
+                remotes={facts.name: FakeHost(member)},
+                journal=Journal(tmp_path / "journal.jsonl"),
+            ),
             backup=BackupPaths(PurePosixPath(tmp_path), "r1", None),
             diagnosis=Diagnosis(Verdict.UNFINISHED, ()),
             marker=SimpleNamespace(database_bump=DatabaseBump(0, 0, BUMP)),

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from requorum.audit.journal.file import Journal
 from requorum.backups.key_store import SnapshotStore
 from requorum.engine.comparisons import hashes, survivor
 from requorum.facts.bump import parse_forced_copy
@@ -60,7 +61,9 @@ def differences(member: Member, backup: Path) -> tuple[list[str], bool]:
     host, facts = FakeHost(member), facts_of(member)
     cluster = SimpleNamespace(
         survivor=SimpleNamespace(name=facts.name, surveyed=facts),
-        run=SimpleNamespace(inventory=inventory(), remotes={facts.name: host}),
+        run=SimpleNamespace(
+            inventory=inventory(), remotes={facts.name: host}, journal=Journal(member.folder / "journal.jsonl")
+        ),
         backup=BackupPaths(PurePosixPath(member.folder), "r1", None),
     )
     copy = parse_forced_copy((member.folder / "report").read_text())

@@ -10,6 +10,8 @@ from typing import cast
 
 import pytest
 
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import StoreMeasured
 from requorum.backups.key_store import KeyValue
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.comparisons import survivor as verify_survivor
@@ -97,7 +99,9 @@ def test_no_verification_is_needed_otherwise(tmp_path: Path) -> None:
 def cluster(directory: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluster:
     """Return a cluster whose backups are in `directory`."""
     survivor = SimpleNamespace(name=name(0), surveyed=leaderless(0) if verdict is Verdict.LOST else FORCED)
-    run = SimpleNamespace(inventory=inventory(), remotes={name(0): LocalShell()})
+    run = SimpleNamespace(
+        inventory=inventory(), remotes={name(0): LocalShell()}, journal=Journal(directory / "journal.jsonl")
+    )
     paths = BackupPaths(PurePosixPath(directory), RECOVERY, None)
     found = SimpleNamespace(survivor=survivor, run=run, backup=paths, diagnosis=SimpleNamespace(verdict=verdict))
     found.marker = recovery_marker()
@@ -155,6 +159,8 @@ def test_keys_and_values_are_compared_at_the_revision_of_the_copy(tmp_path: Path
     served = [replace(KEYS[1], value=b"another"), *KEYS[2:], replace(KEYS[0], key=b"~")]
     expected = [f"{FIRST}: missing", f"{SECOND}: another value", "~: not in the backup"]
     assert compared(tmp_path, {REVISION: served}) == (expected, "")
+    measured = [entry.record for entry in Journal(tmp_path / "journal.jsonl").entries()]
+    assert measured == [StoreMeasured("before", name(0), REVISION, len(KEYS))] * 2
 
 
 def test_only_the_first_differing_keys_are_listed(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import cast
 
@@ -67,6 +68,7 @@ def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
     run = SimpleNamespace(
         remotes={name(0): survivor, name(1): joiner}, survey=survey, reached=survey, mode=mode, marker=None, recovery="r1",
         current_diagnosis=SimpleNamespace(survivor=name(0)), backup_folder=None,
+        writing_test_key=lambda host, key: nullcontext(),
         inventory=SimpleNamespace(backup=SimpleNamespace(fetch=False, directory="/backup")),
     )  # fmt: skip
     return Cluster(cast("Run", run))
