@@ -185,5 +185,5 @@ def describe_needs(kind):
 
 def test_the_manual_has_this_table():
     rows = [f"| {kind.value.what} | {describe_needs(kind)} |" for kind in LossKind]
-    table = "\n".join(["| What is given up | What it needs |", "|---|---|", *rows])
+    table = "\n".join(["| What is lost | What it needs |", "|---|---|", *rows])
     assert f"\n{table}\n\n" in (PROJECT / "docs/reference/commands.md").read_text(encoding="utf-8"), table

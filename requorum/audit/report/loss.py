@@ -16,7 +16,7 @@ _LABEL = "Data loss"
 
 
 @dataclass(frozen=True, slots=True)
-class Loss:
+class StatedLoss:
     label: str
     headline: str
     detail: str
@@ -24,7 +24,7 @@ class Loss:
     key_count: int | None = None
 
 
-def assess_loss(report: Report, recovery: Recovery) -> Loss | None:
+def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     """Return what was or may be lost; None for a check, an undelete, or a healthy cluster that the run has left alone."""
     if not recovery.concerns(report) or recovery.runs[-1].verdict == "undelete":
         return None
@@ -35,25 +35,25 @@ def assess_loss(report: Report, recovery: Recovery) -> Loss | None:
     if report.terms.is_rollback and not has_passed:
         if report.ended and report.ended.exit == 0 and report.effective_changes:
             detail = f"The {report.terms.noun} was rolled back before {report.terms.no_return}."
-            return Loss(label, "None from this recovery", detail, is_none=True)
+            return StatedLoss(label, "None from this recovery", detail, is_none=True)
         return None
     if report.is_restore and (recovery.is_complete or recovery.runs[-1].verdict == RESTORE):
         label = label if has_passed else "Data loss if the snapshot is restored"
     elif not is_forced and not recovery.is_complete:
-        return Loss(label, "Unknown", f"See the first run's report. This run found: {text}")
+        return StatedLoss(label, "Unknown", f"See the first run's report. This run found: {text}")
     elif is_forced and not has_passed:
         label = "Data loss if a new cluster is forced"
 
     if counted := _count_discarded(report, label, text):
         return counted
     if not text:
-        return Loss(label, "Not assessed", "The run found no plan that it could carry out.")
+        return StatedLoss(label, "Not assessed", "The run found no plan that it could carry out.")
     if states_no_loss(text) and not any(record.doubt for record in report.discarded):
-        return Loss(label, "None", text.removeprefix("None. "), is_none=True)
-    return Loss(label, "Unknown", text.removeprefix("Unknown. "))
+        return StatedLoss(label, "None", text.removeprefix("None. "), is_none=True)
+    return StatedLoss(label, "Unknown", text.removeprefix("Unknown. "))
 
 
-def _count_discarded(report: Report, label: str, text: str) -> Loss | None:
+def _count_discarded(report: Report, label: str, text: str) -> StatedLoss | None:
     """Return the loss by the longest list of discarded keys. The lists of several hosts may overlap."""
     lists = [record for record in report.discarded if record.only_count or record.changed_count]
     if not lists:
@@ -67,4 +67,4 @@ def _count_discarded(report: Report, label: str, text: str) -> Loss | None:
         f"The old data of {', '.join(longest.hosts)} has {plural(longest.only_count, 'key', grouped=True)} that the "
         f"cluster lacks, and {longest.changed_count:,} with another value."
     )
-    return Loss(label, headline, f"{detail}\n{text}".rstrip(), key_count=count)
+    return StatedLoss(label, headline, f"{detail}\n{text}".rstrip(), key_count=count)

@@ -107,7 +107,7 @@ def find_excess(current: Sequence[HostFacts], kept: Kept | None, compare: Compar
 
 
 def find_undecided(excess: Sequence[Excess], inventory: Inventory, begun: Collection[str]) -> list[Excess]:
-    """Return the writes that are not given up. An unfinished recovery is already replacing the hosts in `begun`."""
+    """Return the writes whose loss is not accepted. An unfinished recovery is already replacing the hosts in `begun`."""
     # Together with such a survivor, `--accept-loss` is meant for what the salvage loses.
     consent = Consent(UNDECIDED) if is_chosen(excess, inventory) else inventory.consent
     return [

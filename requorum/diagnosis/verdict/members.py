@@ -123,7 +123,7 @@ class Hosts(Surveyed):
     excess: tuple[Excess, ...] = ()
     """The writes that only members have which cannot start."""
     undecided_excess: tuple[Excess, ...] = ()
-    """Those of `excess` that neither the operator nor an unfinished recovery has given up."""
+    """The writes in `excess` whose loss neither the operator nor an unfinished recovery has accepted."""
 
     def having(self, standing: Standing) -> dict[str, Assessment]:
         return {name: one for name, one in self.assessments.items() if one.standing is standing}

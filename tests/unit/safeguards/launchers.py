@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from abc import ABC, abstractmethod
 from base64 import b64encode
 
 import yaml
@@ -26,7 +27,7 @@ def encode(content: str | bytes) -> str:
     return b64encode(content.encode() if isinstance(content, str) else content).decode()
 
 
-class Launcher:
+class Launcher(ABC):
     """What starts etcd on one host. The defaults are those of a host that has nothing but a process."""
 
     runtime = "service etcd.service"
@@ -51,17 +52,17 @@ class Launcher:
         self.container: dict | None = None
         self.install()
 
+    @abstractmethod
     def install(self) -> None:
         """Set the host's files, and its container if it has one."""
-        raise NotImplementedError
 
+    @abstractmethod
     def discover(self) -> list[str]:
         """Return the discovery's lines about units and containers."""
-        raise NotImplementedError
 
+    @abstractmethod
     def describe_state(self) -> list[str]:
         """Return the lines of `facts.machine.service.COMMAND`."""
-        raise NotImplementedError
 
     def answer(self, words: list[str]) -> dict[str, str] | None:
         """Return the answers, by topic, to a question that only this launcher gets; None if it is unknown."""
