@@ -1,14 +1,17 @@
-"""A host that is declared lost and responds over SSH, but on which Requorum cannot identify a member."""
+"""A host that responds over SSH, but on which Requorum cannot identify a member."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from requorum.facts.host import UnreachableHost
 
 NO_MEMBER = "responds over SSH, but Requorum cannot identify an etcd member on it"
 """What to say of such a host, as a predicate. It is never called unreachable."""
+GUARD = "/run/requorum-guard"
+"""The directory of the process that keeps etcd from running on an emptied host."""
+EMPTIED = "has no etcd data, and its settings are unknown"
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +20,25 @@ class HostWithoutMember(UnreachableHost):
 
     stop_command: str = ""
     """The command that stops its launcher; empty if none is known."""
+    companions: tuple[str, ...] = ()
+    """See `HostFacts.companions`."""
+
+
+@dataclass(frozen=True, slots=True)
+class EmptiedHost(HostWithoutMember):
+    """It has a launcher and no etcd data, so it need not be declared lost. A trial start can show its settings."""
+
+    start_command: str = ""
+    directory: str = ""
+    """Where that command runs, if the host has this directory."""
+    may_be_restarting: bool = False
+    """etcd has been started without data, and each such start opens its ports for a moment."""
+    suggestions: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The likely value of each unknown setting, or a placeholder."""
+
+
+def emptied_hosts(survey: Mapping[str, object]) -> list[str]:
+    return [name for name, facts in survey.items() if isinstance(facts, EmptiedHost)]
 
 
 def hosts_without_member(survey: Mapping[str, object]) -> list[str]:
@@ -25,11 +47,15 @@ def hosts_without_member(survey: Mapping[str, object]) -> list[str]:
 
 def describe_absence(facts: UnreachableHost) -> str:
     """Return why a host has no facts, as a predicate."""
+    if isinstance(facts, EmptiedHost):
+        return EMPTIED
     return NO_MEMBER if isinstance(facts, HostWithoutMember) else "is unreachable"
 
 
 def describe_lost(facts: UnreachableHost) -> str:
-    """Return that a host without facts is declared lost, in full sentences."""
+    """Return why a host without facts counts as lost, in full sentences."""
+    if isinstance(facts, EmptiedHost):
+        return f"The host {EMPTIED}."
     if isinstance(facts, HostWithoutMember):
         return f"The host is declared lost. It {NO_MEMBER}."
     return "The host is unreachable and declared lost."

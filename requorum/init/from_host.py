@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 from requorum.diagnosis.lineage import own_id
 from requorum.engine.survey.discovery import Hints
+from requorum.engine.survey.questions import Questions
 from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.deployment.offline import advise_talos
 from requorum.facts.host import HostFacts
@@ -21,6 +22,7 @@ from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import MemberListError
 from requorum.init.launching import LaunchOptions
 from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
+from requorum.init.questions import as_refusal, survey_questions
 from requorum.inventory import Backup
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.inventory.ssh_config import current_user
@@ -62,9 +64,9 @@ def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFact
     """Return the facts of the given host. `--on` may call it by its member's name, which is not known yet."""
     try:
         return _read_facts(host, Hints(unit, launching=options.for_host(host.address)))
-    except MemberListError:
+    except RemoteError:
         for name in options.by_host.keys() - {host.address}:
-            with suppress(MemberListError):
+            with suppress(RemoteError):
                 facts = _read_facts(host, Hints(unit, launching=options.for_host(name)))
                 if name in (facts.conf.name, *_hosts(facts.conf.peer_urls)):
                     return facts
@@ -72,21 +74,34 @@ def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFact
 
 
 def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
-    """Return a host's facts, with its data if etcd does not report the members. Raises MemberListError."""
-    try:
-        with closing(Remote(host)) as remote:
-            surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
-            facts = surveyor.one(host.name)
-            if facts.api.members is None and facts.has_data:
-                return replace(facts, data=surveyor.data(facts))
-            return facts
-    except UndiscoveredError as error:
-        remedy = error.host_remedy.splitlines()
-        if isinstance(error, ReprovisionedError):
-            remedy.append(_TRY_ANOTHER)
-        raise MemberListError(f"{host.name}: {error.found}.", *remedy) from None
-    except RemoteError as error:
-        raise _unreadable_error(error) from None
+    """Return a host's facts, with its data if etcd does not report the members. Raises RemoteError."""
+    with closing(Remote(host)) as remote:
+        surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
+        facts = surveyor.one(host.name)
+        if facts.api.members is None and facts.has_data:
+            return replace(facts, data=surveyor.data(facts))
+        return facts
+
+
+def _ask(error: UndiscoveredError, first: Probe, unit: str, options: LaunchOptions) -> MemberListError:
+    """Return the refusal of the given host. If it shows the members anyway, the refusal covers their hosts too."""
+    host = first.host
+    own = Questions()
+    own.add(error)
+    if isinstance(error, ReprovisionedError):
+        own.add_cause(host.name, "", _TRY_ANOTHER)
+    elif error.question and error.question.start_command:
+        try:
+            facts = _read_facts(host, Hints(unit, launching=options.for_host(host.address) | error.question))
+            draft, probes = _draft_and_probe(find_members(facts), first)
+            questions = survey_questions(options.apply(replace(draft, unit=unit)), probes)
+            if questions.suggested:
+                return as_refusal(questions, {peer.name: peer.address for peer in draft.etcd}, has_every_host=True)
+        except UndiscoveredError as later:
+            own.add(later)
+        except (RemoteError, MemberListError):
+            pass  # The first question still stands.
+    return as_refusal(own, {host.name: host.address}, has_every_host=False)
 
 
 def _unreadable_error(error: RemoteError) -> MemberListError:
@@ -183,7 +198,19 @@ def draft_from_host(
         error = _unreadable_error(first.error)
         has_no_ssh = type(first.error) is UnreachableError and not first.error.jump
         raise MemberListError(*error.args, advise_talos(given.address)) if has_no_ssh else error
-    membership = find_members(_read_source(first.host, unit, options or LaunchOptions()))
+    options = options or LaunchOptions()
+    try:
+        facts = _read_source(first.host, unit, options)
+    except UndiscoveredError as undiscovered:
+        raise _ask(undiscovered, first, unit, options) from None
+    except RemoteError as unreadable:
+        raise _unreadable_error(unreadable) from None
+    return _draft_and_probe(find_members(facts), first)
+
+
+def _draft_and_probe(membership: Membership, first: Probe) -> tuple[Draft, dict[str, Probe]]:
+    """Return the draft and the probes of its hosts. `first` is the probe of the host that was read."""
+    given = first.host
     if given.is_local:
         # A peer address identifies the machine better than its name, and shows how to reach the other hosts.
         own = (one for peer in membership.peers if peer.is_source for one in peer.peer_hosts if is_this_machine(one))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -25,6 +26,8 @@ class LaunchOptions:
         hosts = {host.name: host for host in draft.etcd}
         for typed, launching in self.by_host.items():
             host = next((host for host in hosts.values() if typed in (host.name, host.address)), None)
+            if host is None and typed == socket.gethostname():  # `--local` has no other name until it has the members.
+                host = next((host for host in hosts.values() if host.is_local), None)
             if host is None:
                 raise InitError(f"--on: {typed!r} is not an etcd host. Choose from {', '.join(hosts)}.")
             hosts[host.name] = replace(host, launching=host.launching | launching)

@@ -10,6 +10,11 @@ from requorum.inventory.value import Value
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 from requorum.parsing.setting_names import is_setting
 
+START_COMMAND = "START_COMMAND"
+STOP_COMMAND = "STOP_COMMAND"
+VALUE = "VALUE"
+"""These three are the placeholders that a refusal prints where it has no suggestion."""
+
 _OF_THE_PROCESS = ("program", "user", "working-directory")
 _KEY_PAIRS = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
 
@@ -36,7 +41,11 @@ def check_commands_paired(host: Value, launching: Launching) -> None:
 def _read_command(value: Value | None) -> str:
     if value is None:
         return ""
-    return value.text("a shell command") or ""
+    command = value.text("a shell command") or ""
+    if command in (START_COMMAND, STOP_COMMAND):
+        verb = "starts" if command == START_COMMAND else "stops"
+        value.reject("a shell command", f"write the command that {verb} etcd as root", f"the placeholder {command}")
+    return command
 
 
 def _read_log_file(value: Value | None) -> str:
@@ -93,6 +102,8 @@ def read_settings(
         elif is_setting(flag) or flag in other_names:
             is_unset = allows_empty and value.is_scalar and not value.word
             settings[flag] = "" if is_unset else value.text() or ""
+            if settings[flag] == VALUE:
+                value.reject(f"etcd's {flag}", "write the value that etcd uses", f"the placeholder {VALUE}")
         else:
             meant = likely_meant(flag, sorted({*HARMLESS_SETTINGS, *_KEY_PAIRS, *other_names}))
             if is_strict or is_password(written):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from requorum.audit.journal.records import HostSurveyed, VerdictGiven
@@ -23,9 +23,11 @@ from requorum.engine.survey.describe import (
     leader_lost_at,
     member_state,
 )
-from requorum.engine.survey.surveyor import ReprovisionedError
+from requorum.engine.survey.questions import collect_questions, may_be_reprovisioned
+from requorum.engine.survey.surveyor import Attempt, ReprovisionedError, UndiscoveredError
 from requorum.facts.host import UnreachableHost
-from requorum.facts.without_member import HostWithoutMember
+from requorum.facts.without_member import HostWithoutMember, emptied_hosts
+from requorum.inventory.amend import advise_hosts_block
 from requorum.problems import Evidence, Problem
 from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
@@ -39,6 +41,10 @@ BUSY_SECONDS = 90.0
 
 SETTLE_SECONDS = 15.0
 """How long the survey waits for running members to elect a leader: several election timeouts."""
+
+
+class UnansweredError(UndiscoveredError):
+    """Every question and every failure of discovery. `found` is in sentences that name their hosts."""
 
 
 def examine(run: Run, *, may_go_ahead: bool = False) -> None:
@@ -108,7 +114,7 @@ def _can_go_ahead(run: Run) -> bool:
 def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     """Survey the hosts, apply the flags that their markers remember, and return notes on those.
 
-    Raises ReprovisionedError for a blank host that is not declared lost. Only the other hosts' markers can tell, so
+    Raises UnansweredError, except for blank hosts that are declared lost. Only the other hosts' markers can tell, so
     such a host counts as lost until they have been read.
     """
     blank: dict[str, ReprovisionedError] = {}
@@ -119,11 +125,14 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
             if not (run.unanswered and may_go_ahead and _can_go_ahead(run)):
                 run.finish_dials()
             break
-        except ReprovisionedError as error:
-            if error.host in blank:
-                raise
-            blank[error.host] = error
-            run.surveyor = replace(run.surveyor, lost=run.surveyor.lost | {error.host})
+        except UndiscoveredError as error:
+            attempts = error.attempts or {error.host: error}
+            for name, attempt in attempts.items():
+                if isinstance(attempt, ReprovisionedError) and name not in blank:
+                    blank[name] = attempt
+                elif isinstance(attempt, UndiscoveredError):
+                    raise _ask(run, {**attempts, **blank}) from None
+            run.surveyor = replace(run.surveyor, lost=run.surveyor.lost.union(blank))
     run.adopt_recovery()
     restores, aborts = run.is_restoring, run.mode == "abort"
     names_member = not set(run.request.decisions.lost) <= set(run.survey)
@@ -132,23 +141,40 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
         run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts, once_lost=used.lost
     )
     run.decide(recalled.decisions)
-    if undeclared := [error for name, error in blank.items() if not run.inventory.consent.is_lost(name)]:
-        is_question = any(error.is_question for error in undeclared)
-        raise _with_questions(undeclared) if is_question else _with_outlook(run, undeclared)
+    undeclared = {name: error for name, error in blank.items() if not run.inventory.consent.is_lost(name)}
+    emptied = [name for name in emptied_hosts(run.survey) if not run.inventory.consent.is_lost(name)]
+    is_only_emptied = emptied and not run.reached
+    if undeclared or is_only_emptied:
+        errors = list(undeclared.values())
+        outlook = ""
+        if not is_only_emptied and all(may_be_reprovisioned(error, run.surveyor.hints) for error in errors):
+            outlook = _advise_going_without(run, errors)
+        raise _ask(run, {**run.survey, **undeclared}, outlook)
     return recalled.notes
 
 
-def _with_questions(errors: Sequence[ReprovisionedError]) -> ReprovisionedError:
-    """Return the first error, with what Requorum needs to know about each host. It recommends no flag instead."""
-    first, *others = errors
-    advice = [first.host_remedy]
-    for error in others:
-        advice += [f"{error.host}: {as_sentence(error.found)}", error.host_remedy]
-    return ReprovisionedError(first.host, expected=first.expected, found=first.found, advice=lines(*advice))
+def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> UnansweredError:
+    """Return the refusal that has every question, and one block of YAML with which to answer them."""
+    wanted = {}
+    for name, attempt in attempts.items():
+        if not (isinstance(attempt, UnreachableHost) and run.inventory.consent.is_lost(name)):
+            wanted[name] = attempt
+    questions = collect_questions(run.surveyor, wanted)
+    block = ""
+    if questions.suggested:
+        block = lines(
+            "Rerun this command after the following edit.", advise_hosts_block(run.inventory, questions.suggested)
+        )
+    return UnansweredError(
+        ", ".join(questions.causes),
+        expected="an etcd member and its settings",
+        found=questions.describe_causes(),
+        advice=lines(questions.advise(), block, outlook),
+    )
 
 
-def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> ReprovisionedError:
-    """Return the first error, with the other blank hosts, the later problems and the command in its advice."""
+def _advise_going_without(run: Run, errors: Sequence[ReprovisionedError]) -> str:
+    """Return how to go on without hosts that were reprovisioned: the later problems, and the command."""
     problems = [
         Problem(
             "host-not-declared-lost",
@@ -159,12 +185,13 @@ def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> Reprovision
         )
         for error in errors
     ]
-    first, hosts = errors[0], [error.host for error in errors]
+    hosts = [error.host for error in errors]
     advice = lines(*(procedure.advise_unconfigured(hosts) for procedure in Procedures(run).all))
     if run.reached or not advice:  # otherwise, declaring these hosts lost would leave none
         outlook = look_ahead(run, problems, find_problems)
-        advice = lines(first.advice, advice, *map(str, (*problems[1:], *outlook.later)), outlook.advice(run.mode))
-    return ReprovisionedError(first.host, expected=first.expected, found=first.found, advice=advice)
+        offers = dict.fromkeys(error.advice.removeprefix(error.host_remedy).strip() for error in errors)
+        advice = lines(*offers, advice, *map(str, outlook.later), outlook.advice(run.mode))
+    return advice
 
 
 def _seconds_to_wait(run: Run) -> float:

@@ -23,8 +23,9 @@ from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts import marker
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, RepairWork, Restore, RestoredMember
-from requorum.facts.without_member import HostWithoutMember
+from requorum.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.inventory.model import Launching
 from requorum.plugin.hosts.outcome import describe_awaited
 from requorum.plugin.hosts.survey import members_table
 from requorum.problems import Problem
@@ -71,16 +72,17 @@ class FakeCluster:
         def inspect(run: Run) -> None:
             if undeclared := [host for host in blank if host not in run.surveyor.lost]:
                 error = ReprovisionedError(undeclared[0], expected="etcd", found="no etcd", advice="Install it.")
-                error.host_remedy = f"Give the settings of {error.host}."
-                error.is_question = self.are_settings_unknown
+                error.host_remedy = error.advice
+                if self.are_settings_unknown:
+                    error.question = Launching(settings={"name": f"of-{error.host}"})
                 raise error
             run.survey = survey(*hosts)
 
         self.patch.setattr(Run, "inspect_hosts", inspect)
         invocation.remember(replace(invocation.current(), inventory="prod.yaml", decisions=flags))
-        run = Run(
-            mode, with_decisions(inventory(len(hosts)), flags), self.folder, "20261219T180000Z", "eve@desk", 1, ()
-        )
+        source = "etcd:\n  hosts:\n" + "".join(f"    - {host.name}\n" for host in hosts)
+        written = replace(inventory(len(hosts)), source=source.encode())
+        run = Run(mode, with_decisions(written, flags), self.folder, "20261219T180000Z", "eve@desk", 1, ())
         inspection.examine(run)
         return run
 
@@ -192,7 +194,7 @@ def test_a_blocker_is_named_before_the_command(cluster: FakeCluster) -> None:
 
 def test_a_reinstalled_host_is_asked_for_with_the_others_and_remembered(cluster: FakeCluster) -> None:
     away, lost = (unreachable(1), unreachable(2)), Decisions(lost=names(1, 2))
-    with pytest.raises(ReprovisionedError) as raised:
+    with pytest.raises(inspection.UnansweredError) as raised:
         cluster.examine(leaderless(0), *away, blank=names(1))
     assert raised.value.advice.endswith(str(lost))
     first = cluster.examine(leaderless(0), *away, blank=names(1), flags=lost)
@@ -204,10 +206,21 @@ def test_a_reinstalled_host_is_asked_for_with_the_others_and_remembered(cluster:
 
 def test_lost_is_not_offered_in_place_of_a_question_about_settings(cluster: FakeCluster) -> None:
     cluster.are_settings_unknown = True
-    with pytest.raises(ReprovisionedError) as raised:
+    with pytest.raises(inspection.UnansweredError) as raised:
         cluster.examine(leaderless(0), unreachable(1), unreachable(2), blank=names(1, 2))
     assert "--lost" not in str(raised.value)
-    assert all(f"Give the settings of {host}." in raised.value.advice for host in names(1, 2))
+    assert all(f"name: of-{host}" in raised.value.advice for host in names(1, 2))
+
+
+def test_emptied_hosts_are_asked_about_at_the_end_unless_there_is_no_other(cluster: FakeCluster) -> None:
+    hosts = [EmptiedHost(name(n), "unknown settings", "", suggestions={"name": f"m{n}"}) for n in range(3)]
+    with pytest.raises(inspection.UnansweredError) as raised:
+        cluster.examine(*hosts)
+    assert raised.value.advice.count("settings:") == 3
+    run = cluster.examine(leaderless(0), *hosts[1:])
+    ending = "\n".join(describe_awaited(run, replace(run.current_diagnosis, joiners=()), names(1, 2)))
+    assert (ending.count("NOT FENCED"), ending.count("settings:")) == (1, 2)
+    assert ending.endswith("name: m2")
 
 
 def test_a_lost_host_that_responds_is_stopped_and_never_called_unreachable(cluster: FakeCluster) -> None:

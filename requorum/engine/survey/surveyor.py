@@ -20,8 +20,9 @@ from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
+from requorum.engine.emptied.discovery import EmptiedError, discover_unless_emptied
 from requorum.engine.platform import Platform
-from requorum.engine.survey.discovery import Hints, discover
+from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.histories import find_unrelated, read_histories
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
@@ -52,7 +53,8 @@ from requorum.facts.state import api as members
 from requorum.facts.state import ending, service_log, v2_api
 from requorum.facts.state.database import read_database
 from requorum.facts.state.ending import Ending
-from requorum.facts.without_member import HostWithoutMember
+from requorum.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.inventory.model import Launching
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import THIS_MACHINE, host_of
@@ -89,15 +91,22 @@ class UndiscoveredError(UnexpectedOutputError):
 
     host_remedy = ""
     """See `DiscoveryError.host_remedy`."""
+    question: Launching | None = None
+    """See `DiscoveryError.question`."""
+    other_advice = ""
+    """The part of `host_remedy` that does not ask the question."""
+    attempts: Mapping[str, Attempt] | None = None
+    """What the same survey found on every host."""
+
+
+Attempt = HostFacts | UnreachableHost | UndiscoveredError
 
 
 class ReprovisionedError(UndiscoveredError):
     """A host has neither an etcd configuration nor etcd data."""
 
-    stop_command = ""
-    """See `DiscoveryError.stop_command`."""
-    is_question = False
-    """It has a launcher, and Requorum asks for etcd's settings. `--lost` works, but is no answer to that."""
+    facts: HostWithoutMember
+    """What the host counts as if it is emptied or declared lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,23 +207,35 @@ class Surveyor:
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
 
     def _each_host(self, read: Callable[[str], HostFacts | UnreachableHost]) -> dict[str, HostFacts | UnreachableHost]:
-        """Read every host. One that shows too little of its etcd is read again once its peers' settings are known."""
+        """Read every host. Raises the first UndiscoveredError, with the results of all hosts."""
+        attempts = self.attempt_each(self.remotes, read)
+        found = {}
+        for name, result in attempts.items():
+            if isinstance(result, UndiscoveredError):
+                result.attempts = attempts
+                raise result
+            found[name] = result
+        return found
 
-        def attempt(name: str) -> HostFacts | UnreachableHost | UndiscoveredError:
+    def attempt_each(self, names: Iterable[str], read: Callable[[str], Attempt]) -> dict[str, Attempt]:
+        """Read these hosts. One that shows too little of its etcd is read again once its peers' settings are known."""
+
+        def attempt(name: str) -> Attempt:
             try:
                 return read(name)
             except UndiscoveredError as error:
                 return error
 
-        first, found = self._readers.each(self.remotes, "facts", attempt), {}
-        for name, result in first.items():
+        attempts = self._readers.each(names, "facts", attempt)
+        incomplete = []
+        for name, result in attempts.items():
             if isinstance(result, HostFacts) and (project_of(result.conf) or launcher_of(result.conf)):
                 self._peers[name] = result.conf
-        for name, result in first.items():
-            if isinstance(result, UndiscoveredError) and not self._peers:
-                raise result
-            found[name] = read(name) if isinstance(result, UndiscoveredError) else result
-        return found
+            elif isinstance(result, UndiscoveredError | EmptiedHost):
+                incomplete.append(name)
+        if self._peers:
+            attempts |= self._readers.each(incomplete, "facts", attempt)
+        return attempts
 
     def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:
         """Survey one host and go straight on to its data, while the connection to a dead host is still timing out."""
@@ -295,7 +316,7 @@ class Surveyor:
         projects = set(filter(None, map(project_of, peers.values())))
         observed = [conf for host, conf in peers.items() if host != name and launcher_of(conf)]
         try:
-            found = discover(name, remote, hints.unit, projects, given=hints.launching, observed=observed)
+            found = discover_unless_emptied(name, remote, hints, projects, observed, is_lost=name in self.lost)
         except DiscoveryError as error:
             raise _as_remote_error(error) from None
         bound = preamble.variables(found.conf, found.unit, hints.bin_dir, found.neighbours)
@@ -304,6 +325,7 @@ class Surveyor:
         def parse(outputs: Mapping[str, Output]) -> HostFacts:
             facts = _parse_host(name, outputs, self.platforms, found.source)
             host = replace(facts.machine, neighbour_data=found.neighbour_data)
+            facts = replace(facts, companions=found.companions)
             return replace(facts, machine=host, bin_dir=hints.bin_dir, neighbours=found.neighbours)
 
         remote.variables = bound
@@ -371,9 +393,9 @@ class Surveyor:
         try:
             return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
         except ReprovisionedError as error:
-            if name not in self.lost:
+            if name not in self.lost and not isinstance(error.facts, EmptiedHost):
                 raise
-            return HostWithoutMember(name, error.found, error.host_remedy, stop_command=error.stop_command)
+            return error.facts
 
     def _after_settling(
         self, found: Mapping[str, HostFacts | UnreachableHost]
@@ -647,6 +669,7 @@ def _parse_host(
         move=known.move if known else None,
         bin_dir=known.bin_dir if known else "",
         neighbours=known.neighbours if known else (),
+        companions=known.companions if known else (),
         v2=read("v2", v2_api.parse, lambda facts: facts.v2),
     )
 
@@ -676,9 +699,15 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
     found = f"{problem.summary.removesuffix('.')} ({problem.code})"
     converted = kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
     converted.host_remedy = error.host_remedy
+    converted.question = error.question
+    if error.commands_advice:
+        converted.other_advice = error.commands_advice.remark
     if isinstance(converted, ReprovisionedError):
-        converted.stop_command = error.stop_command
-        converted.is_question = problem.code == "settings-unknown"
+        unidentified = HostWithoutMember(problem.host, found, error.host_remedy, stop_command=error.stop_command)
+        facts = error.facts if isinstance(error, EmptiedError) else unidentified
+        converted.facts = replace(facts, companions=error.companions)
+        if isinstance(converted.facts, EmptiedHost) and error.question:
+            converted.facts = replace(converted.facts, suggestions=error.question.settings)
     return converted
 
 

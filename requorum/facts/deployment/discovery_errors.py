@@ -2,15 +2,55 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass
 
-from requorum import invocation
+from requorum.etcd.config.observed import Launcher
+from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
+from requorum.inventory.model import Launching
 from requorum.problems import Problem
 
 NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
 _SUPERVISOR = re.compile(r"supervisor|runit|runsvdir|daemontools|s6|pm2|circus")
 """The units that stop their programs with them. That is not so for sshd or cron."""
+
+
+@dataclass(frozen=True)
+class UnknownSettings:
+    """The settings that a run needs on a host, and that nothing there shows."""
+
+    suggestions: Mapping[str, str | None]
+    """The likely value of each; None if there is none, and empty if it is probably not set."""
+    reason: str
+    launcher: Launcher | None = None
+    """It is given only if etcd is down, and a start could show the settings."""
+    data_dir: str = ""
+    """The path on the host; empty if it is unknown, as for the next two."""
+    wal_dir: str = ""
+    directory: str = ""
+    """Where the start command probably has to run."""
+
+    def as_error(self, host: str, *, is_blank: bool = False, stop_command: str = "") -> DiscoveryError:
+        summary = f"Requorum cannot determine etcd's {', '.join(self.suggestions)}. {self.reason}"
+        lines = ["Check these values on the host, and add them to its entry in etcd.hosts:", "  settings:"]
+        for name, suggestion in self.suggestions.items():
+            lines.append(f"    {name}: {VALUE if suggestion is None else json.dumps(suggestion)}")
+        problem = Problem("settings-unknown", host, summary, "\n".join(lines))
+        error = DiscoveryError(problem, is_blank=is_blank, stop_command=stop_command)
+        error.unknown = self
+        return error
+
+
+class CommandsAdvice(str):
+    """A remedy that asks for the start and stop commands."""
+
+    commands: Launching
+    """The suggested commands, or placeholders."""
+    remark: str
+    """What the operator must know besides."""
 
 
 class DiscoveryError(Exception):
@@ -25,6 +65,20 @@ class DiscoveryError(Exception):
         """The host has no configured etcd, no etcd process, and no data in the usual places."""
         self.stop_command = stop_command
         """The command that stops the launcher, if only etcd's settings are unknown."""
+        self.companions: tuple[str, ...] = ()
+        """See `Deployment.companions`."""
+        self.unknown: UnknownSettings | None = None
+        self.commands_advice = problem.remedy if isinstance(problem.remedy, CommandsAdvice) else None
+
+    @property
+    def question(self) -> Launching | None:
+        """The commands or settings that would resolve this, with suggestions or placeholders as their values."""
+        if self.commands_advice:
+            return self.commands_advice.commands
+        if self.unknown is None:
+            return None
+        suggestions = self.unknown.suggestions.items()
+        return Launching(settings={name: VALUE if value is None else value for name, value in suggestions})
 
 
 class UnreadFileError(Exception):
@@ -47,24 +101,20 @@ def unknown_launcher(host: str, summary: str, unit: str = "") -> DiscoveryError:
     return DiscoveryError(Problem("etcd-without-unit", host, summary, remedy))
 
 
-def advise_commands(unit: str = "") -> str:
-    """Return how to give the start and stop commands to `init`, or in the inventory. Those of `unit` are proposed."""
-    advice = "Requorum can recover any etcd that it can stop and start. "
+def advise_commands(unit: str = "", remark: str = "") -> CommandsAdvice:
+    """Return how to give the start and stop commands in the inventory. Those of `unit` are proposed."""
+    text = "Requorum can recover any etcd that it can stop and start. "
     if unit:
-        start = f"systemctl start {shlex.quote(unit)}"
-        stop = f"systemctl stop {shlex.quote(unit)}"
-        advice += f"These commands also stop anything else that {unit} runs. If that is acceptable, "
+        commands = Launching(f"systemctl start {shlex.quote(unit)}", f"systemctl stop {shlex.quote(unit)}")
+        remark = f"The suggested commands also stop anything else that {unit} runs."
+        text += f"{remark} If that is acceptable, "
     else:
-        start = "START_COMMAND"
-        stop = "STOP_COMMAND"
-        advice += "With the shell commands that do so as root, "
-    typed = invocation.typed()
-    if "init" in typed[:4]:
-        arguments = typed[typed.index("init") + 1 :]
-        options = [f"'{command}'" if not unit else shlex.quote(command) for command in (start, stop)]
-        command = f"init --start-command {options[0]} --stop-command {options[1]} {shlex.join(arguments)}"
-        return f"{advice}run:\n  {invocation.subcommand(command)}"
-    return (
-        f"{advice}add these lines to the inventory, under `etcd` or under this host:\n"
-        f"  start_command: {start}\n  stop_command: {stop}"
+        commands = Launching(START_COMMAND, STOP_COMMAND)
+        text += "With the shell commands that do so as root, "
+    advice = CommandsAdvice(
+        f"{text}add these lines to this host's entry in etcd.hosts:\n"
+        f"  start_command: {commands.start_command}\n  stop_command: {commands.stop_command}"
     )
+    advice.commands = commands
+    advice.remark = remark
+    return advice

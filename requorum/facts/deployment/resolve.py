@@ -90,6 +90,8 @@ class Deployment:
     """Other units that run an etcd with another data directory. Their processes are left alone."""
     neighbour_data: tuple[str, ...] = ()
     """See `Machine.neighbour_data`."""
+    companions: tuple[str, ...] = ()
+    """The names of the other programs that a stop of etcd also stops."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -556,10 +558,12 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
     remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT}\n"
     remedy += f"{_IF_COMPOSE}\n" if found.has_docker else ""
-    remedy += f"Something else may start etcd here. {advise_commands()}\n"
-    remedy += "Otherwise, restore etcd's unit and configuration." if found.data else _IF_REPROVISIONED
-    problem = Problem("etcd-not-found", host, summary, remedy)
-    return _as_error(problem, _OR_LOST, is_blank=not found.data)
+    remedy += "If etcd's unit and configuration were removed, restore them." if found.data else _IF_REPROVISIONED
+    advice = advise_commands(remark=f"{remedy}\nIf something else starts etcd here, give its commands as shown below.")
+    problem = Problem("etcd-not-found", host, summary, f"{remedy}\nSomething else may start etcd here. {advice}")
+    error = _as_error(problem, _OR_LOST, is_blank=not found.data)
+    error.commands_advice = advice
+    return error
 
 
 def _find_compose_files(found: Discovered) -> list[str]:

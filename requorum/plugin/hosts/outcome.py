@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from requorum import invocation
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.run import Run
+from requorum.engine.survey.questions import advise_completion
 from requorum.facts.host import UnreachableHost
-from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
+from requorum.facts.without_member import NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.inventory.amend import advise_hosts_block
+from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.layout import sentence
 from requorum.procedures.registry import Procedures
@@ -34,9 +38,12 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
         reasons.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
     lines, away = [f"Left out {short_names(names, run)}: {reason}" for reason, names in reasons.items()], []
     lines += ["Then run the same command again."] if reasons else []
+    emptied = []
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
-        if isinstance(host, HostWithoutMember):
+        if isinstance(host, EmptiedHost):
+            emptied.append(host)
+        elif isinstance(host, HostWithoutMember):
             lines += [
                 f"{short_names([name], run)} is NOT FENCED. It {NO_MEMBER}: {sentence(host.reason)}",
                 "Keep etcd from starting there, also at boot, because it could bootstrap an empty cluster.",
@@ -53,7 +60,26 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
         lines.append(f"Run the same command when {short_names(away, run)} {_is_or_are(away)} back.")
     if excluded:
         lines.append(f"`rejoin` in the inventory excludes {short_names(excluded, run)}.")
+    if emptied:
+        lines += _describe_emptied(run, emptied)
     return lines
+
+
+def _describe_emptied(run: Run, hosts: Sequence[EmptiedHost]) -> list[str]:
+    names = [host.name for host in hosts]
+    lines = [
+        f"{short_names(names, run)} {_is_or_are(names)} left out and NOT FENCED, because etcd's settings are unknown.",
+        "Keep etcd from starting there, also at boot, because it could bootstrap an empty cluster.",
+    ]
+    if run.is_restoring:  # A restore makes no trial start.
+        return [*lines, "To complete the cluster, run:", f"  {invocation.plain_recovery()}"]
+    suggested = {host.name: Launching(settings=host.suggestions) for host in hosts}
+    return [
+        *lines,
+        "Correct the start command or give the settings below, then run the same command again.",
+        advise_completion(suggested.values()),
+        advise_hosts_block(run.inventory, suggested),
+    ]
 
 
 def _is_or_are(names: Sequence[str]) -> str:

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum import invocation
 from requorum.engine.survey.describe import describe_commands
 from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.model import URL_SETTINGS
@@ -18,7 +17,6 @@ from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError
-from requorum.request import Request
 from tests.unit.etcd.units import CONF, OWN, flags, unit, variables
 from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
@@ -185,12 +183,9 @@ def test_opaque_unit_that_runs_other_things_is_never_chosen(host: FakeSystemdHos
     assert (problem.code, problem.remedy.splitlines()[-1]) == ("etcd-without-unit", f"  stop_command: {stop}")
 
 
-def test_refusal_of_init_repeats_its_command(host: FakeSystemdHost) -> None:
+def test_the_commands_of_a_supervisor_are_suggested(host: FakeSystemdHost) -> None:
     host.process(7, "/system.slice/runit.service")
-    with invocation.remembering(Request(typed=("requorum", "init", "--local"))):
-        remedy = error_on(host).host_remedy
-    options = "--start-command 'systemctl start runit.service' --stop-command 'systemctl stop runit.service'"
-    assert remedy.endswith(f"\n  requorum init {options} --local")
+    assert error_on(host).question == Launching("systemctl start runit.service", "systemctl stop runit.service")
 
 
 def test_commands_win_over_a_unit_and_are_not_run(host: FakeSystemdHost) -> None:
