@@ -42,6 +42,9 @@ class HistoryRepair(Repair):
         planned = self._with_work(found, self._work(details.keys(), details))
         return replace(planned, proof=found.proof) if found.other_cluster and not begun else planned
 
+    def find_restarted(self) -> list[str]:
+        return list(self.originals(self.run)) if self.can_restart_originals else []
+
     def describe(self) -> str:
         text = "The data there belongs to another history than the survivor's. It will not be merged."
         if self.can_restart_originals and (names := ", ".join(self.originals(self.run))):

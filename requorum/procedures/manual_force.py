@@ -69,6 +69,9 @@ class ManualForceRepair(Repair):
         waiting = {name for name, moment in cls.restarts(roles).items() if moment is Moment.AFTER_JOINS}
         return waiting - set(roles.hosts(Role.RESTARTED_LAST))
 
+    def find_restarted(self) -> list[str]:
+        return list(self.restarts(self.run))
+
     def describe(self) -> str:
         run = self.run
         text = "--force-new-cluster will be removed from the settings. A member that runs with it will be restarted."

@@ -19,6 +19,7 @@ from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item, Procedure
+from requorum.procedures.companions import describe_companions
 
 REPAIR_ROLE = "repair "
 """In plan.json, the hosts of a repair have this role, followed by its name."""
@@ -192,6 +193,11 @@ class Repair(Procedure):
 
     def consequences(self) -> Iterator[Item]:
         yield "Repair", f"{', '.join(self.work.hosts)}. {self.describe()}"
+        yield from describe_companions(self.run, self.find_restarted())
+
+    def find_restarted(self) -> Collection[str]:
+        """Return the hosts on which this repair may restart etcd."""
+        return ()
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         if self.is_irreversible:

@@ -13,10 +13,10 @@ from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig, Launch, host_path
 from requorum.etcd.config.observed import RECORD, launcher_of
 from requorum.facts.containers.docker import DOCKER, Container
-from requorum.facts.deployment import compose_members, config_files, discovery, foreign
+from requorum.facts.deployment import companions, compose_members, config_files, discovery, foreign, member_container
 from requorum.facts.deployment.discovery import Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unknown_launcher
-from requorum.facts.deployment.launcher_questions import first_questions, podman_containers
+from requorum.facts.deployment.launcher_questions import all_containers, ask, first_questions, podman_containers
 from requorum.facts.deployment.offline import find_data_dir
 from requorum.facts.deployment.resolve import (
     Deployment,
@@ -78,9 +78,27 @@ def discover(
     found = replace(found, peer_projects=tuple(peers))
     _refuse(_check_definitions(name, remote, found, clues.named_unit))
     deployment = _find_deployment(name, remote, found, clues, observed)
-    if deployment.conf is None:
+    conf = deployment.conf
+    if not launcher_of(conf):
+        programs = companions.find_for_definition(found, deployment.unit, conf.launch if conf else None)
+        deployment = replace(deployment, companions=programs)
+    if conf is None:
         return deployment
-    return replace(deployment, neighbour_data=find_neighbour_data(found, deployment.conf))
+    _refuse(_with_files(name, remote, found, lambda known: _check_paths(name, known, conf)))
+    return replace(deployment, neighbour_data=find_neighbour_data(found, conf))
+
+
+def _check_paths(name: str, found: Discovered, conf: EtcdConfig) -> Problem | None:
+    """Return the refusal if the member has another root directory, in which its paths lead to other data than the host's."""
+    if not found.confined or found.is_run_by_platform or conf.launch is None or conf.launch.image:
+        return None
+    for path in (conf.snap_dir, conf.wal_dir):
+        subjects = {pid: f"/proc/{pid}/root{path}" for pid in found.processes}
+        views = ask(found.files, "ask_view", "view", subjects.values())
+        for pid in found.confined:
+            if views[subjects[pid]] == "other" and "same" not in views.values():
+                return foreign.other_root(name, pid, path)
+    return None
 
 
 def _find_deployment(
@@ -102,7 +120,7 @@ def _has_definition(found: Discovered, unit: str) -> bool:
     """Return whether a unit, a static pod or a Compose service appears to describe the member."""
     if unit == DOCKER and not foreign.likely_members(found):
         return True
-    is_compose = found.has_compose_fence or (foreign.sole_service(found) and unit in ("", DOCKER))
+    is_compose = found.has_compose_fence or (foreign.has_member_service(found) and unit in ("", DOCKER))
     return bool(is_compose or found.rootless or member_launches(found, unit))
 
 
@@ -117,15 +135,21 @@ def _discover_launcher(
     found = replace(found, files=found.files | files, containers=(*found.containers, *podman_containers(files)))
     if recorded := recorded_launcher(found):
         clues = replace(clues, earlier=(recorded,))
+    if not (clues.named_unit and found.runs_in(clues.named_unit)):
+        identified = member_container.identify(found, all_containers(files), clues.given.stop_command)
+        found = member_container.with_members(found, identified)
     found = launchers.without_leftovers(found, clues)
     if not clues.opaque_unit:
         _refuse(foreign.find_owner(name, found, files.answers.get("traces", "")))
         if passes_usual_file(found, clues.unit) and not (clues.given.start_command or foreign.likely_members(found)):
             return None
-    if units := launchers.wanted_units(found, clues):
-        more = _read(name, remote, discovery.command(clues.named_unit, *units), discovery.parse)
-        found = replace(found, candidates=more.candidates, accounts=more.accounts, files=found.files | more.files)
+    found = _with_wanted_units(name, remote, found, clues)
     recognized = _with_files(name, remote, found, lambda known: launchers.recognize(name, known, clues))
+    alike = _find_alike(name, remote, found, observed)
+    if alike and (recognized is None or recognized.may_start(alike)):
+        found = _with_wanted_units(name, remote, member_container.with_members(found, [alike]), clues)
+        _refuse(foreign.find_owner(name, found, files.answers.get("traces", "")))
+        recognized = _with_files(name, remote, found, lambda known: launchers.recognize(name, known, clues))
     if recognized is None:
         return None
     launcher = recognized.launcher
@@ -133,9 +157,11 @@ def _discover_launcher(
     _refuse(foreign.check_wrapper(name, launcher.name, recognized.text))
     if container:
         _refuse(_check_entry(name, remote, container))
+    programs = companions.find_for_launcher(found, launcher, container)
     try:
         source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
     except DiscoveryError as error:
+        error.companions = programs
         must_observe = clues.given.start_command or clues.given.settings or clues.opaque_unit or recorded or container
         is_unknown = error.problem.code == "settings-unknown"
         if is_unknown and not must_observe and has_member_in_usual_file(found, launcher.unit):
@@ -148,7 +174,21 @@ def _discover_launcher(
         _refuse(_check_launch(name, remote, found, source.launch))
     launchers.require_lasting_data(name, recognized, conf)
     neighbours = find_neighbours(found, source.launcher.unit, conf, is_named=bool(clues.unit))
-    return Deployment(source.launcher.unit, source, conf, neighbours)
+    return Deployment(source.launcher.unit, source, conf, neighbours, companions=programs)
+
+
+def _with_wanted_units(name: str, remote: Remote, found: Discovered, clues: launchers.Clues) -> Discovered:
+    units = launchers.wanted_units(found, clues)
+    if not units:
+        return found
+    more = _read(name, remote, discovery.command(clues.named_unit, *units), discovery.parse)
+    return replace(found, candidates=more.candidates, accounts=more.accounts, files=found.files | more.files)
+
+
+def _find_alike(name: str, remote: Remote, found: Discovered, observed: Sequence[EtcdConfig]) -> Container | None:
+    peers = [conf.launch for conf in observed if conf.launch and conf.launch.image]
+    containers = all_containers(found.files)
+    return _with_files(name, remote, found, lambda known: member_container.find_alike(known, containers, peers))
 
 
 def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[Discovered], Found]) -> Found:

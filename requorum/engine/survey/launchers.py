@@ -77,6 +77,14 @@ class Recognized:
     def creates_container(self) -> bool:
         return bool(_CREATES.search(self.text))
 
+    def may_start(self, container: Container) -> bool:
+        """Return whether its commands can be meant for this existing container."""
+        if self.container or is_member_command("", [self.text]):
+            return False
+        if _ENGINE.search(self.text):
+            return _mentions(self.text, container.name) or bool(container.project and "compose" in self.text)
+        return self.launcher.kind == "commands"
+
 
 def without_leftovers(found: Discovered, clues: Clues) -> Discovered:
     """Leave out other stopped containers if the member's is known. Once it is stopped, it looks like them."""

@@ -11,17 +11,18 @@ from dataclasses import dataclass, field, replace
 
 from requorum.bundle import shell_script
 from requorum.etcd.config import command as parsed
-from requorum.etcd.config import start_log
+from requorum.etcd.config import start_journal, start_log
 from requorum.etcd.config.command import Command, Files, build_command
 from requorum.etcd.config.model import ConfigError, Launch, host_path
 from requorum.etcd.config.observation import DIRECTORY, PROGRAM, USER, Observation, agree, read_command
 from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
+from requorum.etcd.config.values import default_data_dir
 from requorum.facts.containers.docker import Container
 from requorum.facts.deployment import config_files
 from requorum.facts.deployment import observation_commands as calls
-from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.discovery import SHARED_UNIT, Discovered
 from requorum.facts.deployment.discovery_errors import unreadable_file
 from requorum.facts.deployment.observation_commands import Started, UserCommand
 from requorum.remote import Remote
@@ -109,12 +110,24 @@ class Sources:
         for pid, group in self.found.processes.items():
             is_own = self.container.id in group if self.container else self.answer("on-host", pid)
             arguments = self.answer("arguments", pid).split("\1")[:-1]
-            if is_own and arguments:
+            is_confined = not self.launch.image and pid in self.found.confined
+            if (is_own or is_confined) and arguments:
                 environment = dict(pair.partition("=")[::2] for pair in self.answer("environment", pid).split("\1"))
                 command = build_command(arguments, environment, self.answer("directory", pid))
                 process = replace(self.read_command(command, LAST_START, pid), origin="etcd's process")
-                processes[pid] = process.adding({PROGRAM: self.answer("program", pid), USER: self.answer("user", pid)})
+                process = process.adding({PROGRAM: self.answer("program", pid), USER: self.answer("user", pid)})
+                if is_own or self._has_data_on_host(pid, process):
+                    processes[pid] = process
         return processes
+
+    def _has_data_on_host(self, pid: int, process: Observation) -> bool:
+        """Return whether a process with another root directory has its data at the same path as the host."""
+        written = process.get("data-dir", default_data_dir(process.get("name")))
+        return self._is_shared(pid, posixpath.join(process.get(DIRECTORY), written))
+
+    def _is_shared(self, pid: int, path: str) -> bool:
+        self.ask([("show_shared", path, str(pid))])
+        return bool(self.answer("shared", pid, path))
 
     def read_command(self, command: Command, place: str, pid: int = 0) -> Observation:
         """Return the settings of a command of etcd, with its YAML file as it is now. Also raises DiscoveryError."""
@@ -134,7 +147,8 @@ class Sources:
         return replace(observation, settings=settings).adding({DIRECTORY: command.directory})
 
     def _read_config(self, path: str, pid: int) -> dict[str, str]:
-        if on_host := self.on_host(path):
+        is_hidden = pid in self.found.confined and not self._is_shared(pid, path)
+        if not is_hidden and (on_host := self.on_host(path)):
             if on_host not in self.read:
                 self.ask([("print_file", on_host)])
             if reason := self.read.unreadable.get(on_host):
@@ -252,18 +266,34 @@ class Sources:
             logs.append((self.launcher.engine, self.launch.container))
         elif self.launcher.unit and not self.container:
             logs.append(("unit", self.launcher.unit))
-        self.ask(("show_log", start_log.LINES, *log) for log in logs)
-        times = {log: re.findall(r"(\d{4}-\d\d-\d\d)[T ]([\d:]{8})", self.answer("log", *log))[-1:] for log in logs}
-        if not any(times.values()):
+        journal = ("journal", f"_SYSTEMD_UNIT={self.launcher.unit}" if self.launcher.unit else "_TRANSPORT=journal")
+        wanted = logs if self.launch.image else [*logs, journal]
+        self.ask(("show_log", start_log.LINES, *log) for log in wanted)
+        starts = []
+        for kind, name in logs:
+            text = self.answer("log", kind, name)
+            if times := re.findall(r"(\d{4}-\d\d-\d\d)[T ]([\d:]{8})", text):
+                starts.append((" ".join(times[-1]), name if kind == "file" else "", start_log.parse_last_start(text)))
+        if last := start_journal.find_last_start(self.answer("log", *journal), self._may_start_member):
+            self.ask([("show_time", str(last.seconds))])
+            starts.append((self.answer("time", last.seconds), "", last.start))
+        if not starts:
             return Logged()
-        kind, name = max(times, key=lambda log: times[log])
-        start = start_log.parse_last_start(self.answer("log", kind, name))
+        time, file, start = max(starts, key=lambda logged: logged[0])
         observation = replace(self._read_logged(start, directory), origin="etcd's log")
         variables = self.read_command(
             build_command(["etcd"], {} if start.config_file else start.variables, ""), LAST_START
         )
         variables = replace(variables, origin=observation.origin)
-        return Logged(observation, " ".join(times[kind, name][0]), name if kind == "file" else "", variables)
+        return Logged(observation, time, file, variables)
+
+    def _may_start_member(self, unit: str) -> bool:
+        """Return whether an etcd that has run in this unit can be the launcher's. A package's own unit starts another."""
+        if self.launcher.unit:
+            return unit == self.launcher.unit
+        program = posixpath.basename(self.launcher.start.partition(" ")[0])
+        is_named = unit == f"{program}.service" and program != "etcd"
+        return is_named or bool(re.fullmatch(r"(session|run)-.*\.scope", unit) or SHARED_UNIT.fullmatch(unit))
 
     def _read_logged(self, start: start_log.LoggedStart, directory: str) -> Observation:
         words = start.arguments or [UNKNOWN, UNKNOWN]

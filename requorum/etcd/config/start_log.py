@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -23,9 +24,10 @@ _CLIENT_LISTENER = re.compile(r"serving (insecure )?client requests on (\S+:\d+)
 _FURTHER_JSON_FIELDS = ("listen-peer-urls", "advertise-client-urls")
 LINES = (
     f'{_VARIABLE}|"Running: "|etcd Version: |[Ll]oad(ed|ing) server configuration|"starting (an etcd server|with .* TLS)'
-    r"|\| embed: ([a-zA-Z ]+ = |force new|(Client|peer)TLS|listening for peers|serving .*client requests)"
+    r'|(\| embed: |"MESSAGE" ?: ?")'
+    r"([a-zA-Z ]+ = |force new|(Client|peer)TLS|listening for peers|serving .*client requests)"
 )
-"""For `grep -E`: the lines that `parse_last_start` reads."""
+"""For `grep -E`: the lines that `parse_last_start` reads, and the journal's entries with those messages."""
 
 
 @dataclass
@@ -43,9 +45,17 @@ class LoggedStart:
 
 def parse_last_start(log: str) -> LoggedStart:
     """Return the last start in a log. A script may start a temporary etcd before the real one."""
+    return _find_last_start(map(_parse_record, log.split("\n")))
+
+
+def parse_messages(messages: Iterable[str]) -> LoggedStart:
+    """Return the last start in messages of etcd 3.4 that have no time, level or package before them."""
+    return _find_last_start({"msg": message.strip()} for message in messages)
+
+
+def _find_last_start(records: Iterable[dict[str, Any]]) -> LoggedStart:
     start = LoggedStart()
-    for line in log.split("\n"):
-        record = _parse_record(line)
+    for record in records:
         message = str(record.get("msg", ""))
         loads_file = message.lower().startswith(("loaded server configuration", "loading server configuration"))
         begins_start = loads_file or message.startswith((_VARIABLE, "Running: ", "etcd Version: "))

@@ -63,25 +63,22 @@ service_log() {{  # the arguments are options of `docker logs`
 """Shell: functions that reach Docker. A service has two containers only while Compose replaces one by the other."""
 
 LIST = r"""
-if type -P docker > /dev/null; then
-  echo docker=yes
+list_containers() {  # prints the containers that match pattern $1, and sets `root` to Docker's directory
+  local listed line file
   if docker_is_up && listed=$(ask_docker ps -a --no-trunc --format '{{.ID}} {{.Image}} {{.Names}} {{.Command}}' 2>/dev/null); then
     root=$(docker_root)
-    listed=$(grep -i etcd <<< "$listed" | grep -v ' k8s_' | cut -d ' ' -f 1)
+    listed=$(grep -i "$1" <<< "$listed" | grep -v ' k8s_' | cut -d ' ' -f 1)
     [ -z "$listed" ] || ask_docker container inspect -f '{{json .}}' $listed 2>/dev/null |
       while IFS= read -r line; do echo "container=$(base64 -w0 <<< "$line")"; done
   else
     root=$(configured_docker_root)
-    grep -lsi etcd "$root"/containers/*/config.v2.json < /dev/null | while IFS= read -r file; do
+    grep -lsi "$1" "$root"/containers/*/config.v2.json < /dev/null | while IFS= read -r file; do
       echo "container=$(base64 -w0 "$file") $(base64 -w0 "${file%/*}/hostconfig.json")"
     done
   fi
-  for path in "$root"/volumes/*/_data/{,*/}member/snap; do
-    [[ ! -d $path || $path == */openshift-backup-restore-*/member/snap ]] || echo "volume_data=${path%/snap}"
-  done
-fi
+}
 """
-"""Shell: prints a line for `parse` per container that may run etcd. The lines contain secrets. Needs `ENGINE`."""
+"""Shell: `list_containers PATTERN` prints a line for `parse` per container. The lines contain secrets. Needs `ENGINE`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +96,8 @@ class Container:
     """It was created with `--rm`."""
     is_isolated: bool = False
     """It does not share the host's network."""
+    is_member: bool = False
+    """It is known to be the member's, although its command does not show that."""
 
     @property
     def is_running(self) -> bool:
@@ -136,6 +135,11 @@ def project_of(conf: EtcdConfig | None) -> Project | None:
     return getattr(conf.source, "project", None) if conf else None
 
 
+def is_container_group(group: str) -> bool:
+    """Return whether a cgroup belongs to a container of Docker, Podman or Kubernetes."""
+    return bool(re.search(r"(/docker[-/]|/libpod-|kubepods)(?!.*\.service$)", group))
+
+
 def is_member_command(image: str, words: Iterable[str]) -> bool:
     """Return whether a command starts an etcd member. In etcd's image, a script or the default command is assumed to."""
     line = " ".join(words)
@@ -170,7 +174,8 @@ class Signs:
 def signs_of(container: Container, groups: Iterable[str]) -> Signs:
     """Return the signs of a member in a container. `groups` are the cgroups of the host's etcd processes."""
     created = container.created
-    return Signs(" ".join(created.words), " ".join(created.environment), container.id in " ".join(groups))
+    has_process = container.is_member or container.id in " ".join(groups)
+    return Signs(" ".join(created.words), " ".join(created.environment), has_process)
 
 
 def members(containers: Iterable[Container], groups: Iterable[str] = ()) -> list[Container]:
@@ -179,7 +184,7 @@ def members(containers: Iterable[Container], groups: Iterable[str] = ()) -> list
     found = [
         (one, signs_of(one, [running]))
         for one in containers
-        if one.id in running or is_member_command(one.created.image, one.created.words)
+        if one.is_member or one.id in running or is_member_command(one.created.image, one.created.words)
     ]
     return [
         one

@@ -10,7 +10,9 @@ import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
+from requorum.bundle import shell_script
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.env_file import PATH
@@ -36,12 +38,13 @@ UNIT_DIRECTORIES = (
 USUAL_DATA = "/var/lib/etcd"
 MEMBER_NAME = re.compile(r"etcd([-_]?(member|server|node|wrapper))?[-_.\d]*(@.+)?")
 """Matches what operators call the service of a member, but not that of a backup or a proxy."""
-_SHARED_UNIT = re.compile(
+SHARED_UNIT = re.compile(
     r"(supervisord?|crond?|atd|sshd?|rc[-.]local|cloud-final|runit|runsvdir|daemontools|s6.*|monit|pm2.*|circusd?|nomad"
     r"|docker|containerd|podman-restart|user|(serial-)?getty)(@.*)?\.service"
 )
 
-_PROCESSES = rf"""
+_PROCESSES = rf"""{shell_script("facts/deployment/programs.sh")}
+groups=
 for comm in /proc/[0-9]*/comm; do
   {{ read -r name < "$comm"; }} 2>/dev/null && [[ $name =~ ^etcd[-_]?v?[0-9.]*$ ]] || continue
   asked_for "$comm"
@@ -52,8 +55,21 @@ for comm in /proc/[0-9]*/comm; do
   done 2>/dev/null < "${{comm%comm}}cgroup"
   [ -e "$comm" ] || continue
   pid=${{comm%/comm}}; echo "process=${{pid##*/}} $group"
+  groups+=" $group"
+  [[ $pid/root -ef / || ! $pid/ns/net -ef /proc/self/ns/net ]] || echo "other_root=${{pid##*/}}"
   [[ $group != */system.slice/*.service* ]] || {{ name=${{group%.service*}}; names+=("${{name##*/}}.service"); }}
 done
+list_programs "$groups"
+"""
+
+_CONTAINERS = r"""
+if type -P docker > /dev/null; then
+  echo docker=yes
+  list_containers etcd
+  for path in "$root"/volumes/*/_data/{,*/}member/snap; do
+    [[ ! -d $path || $path == */openshift-backup-restore-*/member/snap ]] || echo "volume_data=${path%/snap}"
+  done
+fi
 """
 
 _CANDIDATES = r"""
@@ -222,7 +238,8 @@ fi
 {_MOVED_MANIFESTS}print_file {PATH}
 {_PROCESSES}
 [ $kind = service ] || [ $profile = kubeadm ] || {{ echo end=yes; exit; }}
-{_ROOTLESS}{_QUADLET_FILES}{containers.ENGINE}{containers.LIST}[ ! -e {containers.FENCE} ] || echo compose_fence=yes
+{_ROOTLESS}{_QUADLET_FILES}{containers.ENGINE}{containers.LIST}{_CONTAINERS}
+[ ! -e {containers.FENCE} ] || echo compose_fence=yes
 {_CANDIDATES}{_PREFETCH}
 echo end=yes
 """
@@ -252,7 +269,7 @@ class Candidate:
     @property
     def is_shared(self) -> bool:
         """It is known to run other things, even if etcd is among them."""
-        return bool(_SHARED_UNIT.fullmatch(self.name))
+        return bool(SHARED_UNIT.fullmatch(self.name))
 
     @property
     def is_fenced(self) -> bool:
@@ -270,6 +287,13 @@ class Candidate:
             or self.file_state.startswith("enabled")
             or self.is_fenced
         )
+
+
+class RunningProgram(NamedTuple):
+    group: str
+    name: str
+    executable: str
+    """For a script, this is its interpreter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,6 +327,14 @@ class Discovered:
     """The Compose projects of the other hosts. The survey adds them if it finds no etcd here otherwise."""
     rootless: tuple[str, ...] = ()
     """The files with which other users than root run etcd in Podman."""
+    programs: tuple[RunningProgram, ...] = field(default=(), repr=False)
+    other_roots: tuple[int, ...] = ()
+    """The etcd processes that have the host's network, but another root directory."""
+
+    @property
+    def confined(self) -> list[int]:
+        """The etcd processes with another root directory that are in no container, as in a snap or a chroot."""
+        return [pid for pid in self.other_roots if not containers.is_container_group(self.processes[pid])]
 
     @property
     def is_run_by_platform(self) -> bool:
@@ -337,6 +369,8 @@ def parse(output: str) -> Discovered:
         data=tuple(value for key, value in lines if key == "data"),
         accounts=tuple(Account(*value.split(":", 2)) for key, value in lines if key == "account"),
         rootless=tuple(value for key, value in lines if key == "rootless"),
+        programs=tuple(RunningProgram(*value.rsplit("\t", 2)) for key, value in lines if key == "program"),
+        other_roots=tuple(int(value) for key, value in lines if key == "other_root"),
         has_docker="docker" in values,
         containers=tuple(filter(None, (containers.parse(value) for key, value in lines if key == "container"))),
         volume_data=tuple(value for key, value in lines if key == "volume_data"),
@@ -374,5 +408,5 @@ def recorded(output: str) -> str:
     except ValueError:
         return omitted(output)
     lines = [f"container={one.name} {one.created.image} {one.status}" for one in found.containers]
-    lines += [line for line in output.split("\n") if not line.startswith("container=")]
+    lines += [line for line in output.split("\n") if not line.startswith(("container=", "program="))]
     return "\n".join(f"file={line.partition(' ')[2]}" if line.startswith("file=") else line for line in lines)

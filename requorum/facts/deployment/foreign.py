@@ -15,7 +15,7 @@ from requorum import invocation
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
-from requorum.facts.containers.docker import ENGINE, Container, members
+from requorum.facts.containers.docker import ENGINE, Container, is_member_command, members
 from requorum.facts.deployment.discovery import MEMBER_NAME, Discovered
 from requorum.facts.deployment.offline import GUIDE, advise_salvage, find_data_dir
 from requorum.problems import Problem
@@ -71,14 +71,29 @@ true
 def likely_members(found: Discovered) -> list[Container]:
     """Return etcd's containers, without leftovers if there are others. A recovery stops a Compose service itself."""
     every = members(found.containers, found.processes.values()) or list(filter(_resembles_member, found.containers))
-    return [one for one in every if one.is_in_use] or [one for one in every if one.project] or every
+    in_use = [container for container in every if container.is_in_use or container.is_member]
+    return in_use or [container for container in every if container.project] or every
 
 
 def _resembles_member(container: Container) -> bool:
     """Return whether a container's name or variables show a member, although its entrypoint does not, as with Kolla's."""
-    if container.project or re.search(r"etcdctl|gateway|grpc-proxy", " ".join(container.created.words)):
+    if container.project or is_client(container):
         return False
-    return bool(MEMBER_NAME.fullmatch(container.name) or _MEMBER_VARIABLES & container.created.environment.keys())
+    return bool(MEMBER_NAME.fullmatch(container.name)) or has_member_variables(container)
+
+
+def is_client(container: Container) -> bool:
+    return bool(re.search(r"etcdctl|gateway|grpc-proxy", " ".join(container.created.words)))
+
+
+def has_member_variables(container: Container) -> bool:
+    return not _MEMBER_VARIABLES.isdisjoint(container.created.environment)
+
+
+def has_member_service(found: Discovered) -> bool:
+    """Return whether the member is a Compose service whose command shows etcd, so that it is found while it is stopped."""
+    service = sole_service(found)
+    return service is not None and is_member_command(service.created.image, service.created.words)
 
 
 def sole_service(found: Discovered) -> Container | None:
@@ -185,6 +200,18 @@ def check_commands_apply(host: str, found: Discovered) -> Problem | None:
     else:
         return None
     return Problem("runtime-unsupported", host, summary, "Leave out the two commands for this host, and rerun.")
+
+
+def other_root(host: str, pid: int, path: str) -> Problem:
+    """Return the refusal of an etcd that sees another file at one of its paths than the host does."""
+    return Problem(
+        "runtime-unsupported",
+        host,
+        f"etcd (process {pid}) has another root directory, and its {path} is not the host's {path}. "
+        "Outside Docker and Podman, Requorum needs etcd's paths to be the same on the host.",
+        f"While that process runs, the host can read it at /proc/{pid}/root{path}.\n"
+        f"Follow {BY_HAND}.\n{advise_salvage()}",
+    )
 
 
 def rootless(host: str, evidence: str) -> Problem:

@@ -12,12 +12,19 @@ add_times() {  # puts its time before each of etcd's lines. A line without one g
         {print (time ? time : "1970-01-01T00:00:00Z"), $0}'
 }
 
+read_own_journal() {  # If its parent is PID 1, etcd 3.4 logs to the journal, wherever its output goes.
+    [[ -z $etcd_engine && -n $etcd_path && (-n $etcd_unit || -z $etcd_neighbours) ]] || return 0
+    timeout -k 1 5 journalctl -q -n "$1" --no-pager --all -o short-iso _TRANSPORT=journal \
+        "SYSLOG_IDENTIFIER=${etcd_path##*/}" ${etcd_unit:+"_SYSTEMD_UNIT=$etcd_unit"} 2> /dev/null | grep -a '^[0-9]'
+}
+
 read_launcher_log() {
-    local file
-    if [ -n "$etcd_log_files" ]; then
-        while IFS= read -r file; do
-            [ ! -f "$file" ] || tail -n "$1" -- "$file" | add_times
-        done <<< "$etcd_log_files" | sort -s -k 1,1.19 | tail -n "$1" | grep -a . && return
+    local file lines
+    lines=$(while IFS= read -r file; do
+        [ ! -f "$file" ] || tail -n "$1" -- "$file" | tr -d '\0' | add_times
+    done <<< "$etcd_log_files")
+    if [[ -n $lines || -z $etcd_unit ]]; then
+        { printf '%s\n' "$lines"; read_own_journal "$1"; } | sort -s -k 1,1.19 | tail -n "$1" | grep -a . && return
     fi
     if [ "$etcd_engine" = podman ] || { [ -n "$etcd_engine" ] && docker_is_up; }; then
         timeout -k 1 10 "$etcd_engine" logs --timestamps --tail "$1" "$etcd_container" 2>&1 && return

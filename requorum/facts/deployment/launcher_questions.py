@@ -24,8 +24,8 @@ _OTHER_PROGRAMS = ("docker", "podman", "supervisord", "supervisorctl", "service"
 
 def first_questions(found: Discovered) -> str:
     processes = " ".join(map(str, found.processes))
-    calls = f"ask_podman\nask_units {UNIT_DIRECTORIES}\nask_processes {processes}\nask_supervisors\ntrue\n"
-    return FUNCTIONS + shell_script(_SCRIPT) + calls
+    calls = f"ask_units {UNIT_DIRECTORIES}\nask_processes {processes}\nask_supervisors\ntrue\n"
+    return FUNCTIONS + docker.LIST + shell_script(_SCRIPT) + "ask_docker_containers\nask_podman\n" + calls
 
 
 def ask(files: Files, function: str, topic: str, subjects: Iterable[str]) -> dict[str, str]:
@@ -43,9 +43,25 @@ def answers_about(files: Files, topic: str) -> dict[str, str]:
     return {key.removeprefix(prefix): text for key, text in files.answers.items() if key.startswith(prefix)}
 
 
+def all_containers(files: Files) -> list[Container]:
+    """Return the containers of both engines, except those of Kubernetes."""
+    containers = {}
+    for engine, topic in (("docker", "containers"), ("podman", "podman")):
+        for line in files.answers.get(topic, "").splitlines():
+            container = docker.parse(line.removeprefix("container="))
+            if container and not container.name.startswith("k8s_"):
+                containers[container.id] = replace(container, engine=engine)
+    return list(containers.values())
+
+
 def podman_containers(files: Files) -> tuple[Container, ...]:
-    parsed = map(docker.parse, answers_about(files, "podman").values())
-    return tuple(replace(container, engine="podman") for container in parsed if container)
+    """Return Podman's containers that mention etcd. Discovery has already listed Docker's."""
+    containers = []
+    for container in all_containers(files):
+        text = " ".join((container.name, container.created.image, *container.created.words))
+        if container.engine == "podman" and "etcd" in text.lower():
+            containers.append(container)
+    return tuple(containers)
 
 
 def unit_commands(files: Files) -> dict[str, str]:

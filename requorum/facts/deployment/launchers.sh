@@ -4,18 +4,31 @@
 
 shopt -s nullglob
 
+ask_docker_containers() {
+  ! type -P docker > /dev/null || answer containers "$(list_containers .)"
+}
+
 ask_podman() {
-  local id
+  local listed ids line stores=("$(configured_podman_root)"/*-containers/*containers.json /dev/null)
   # Podman's own commands would create its files on a host where it has never run.
-  grep -qsi etcd "$(configured_podman_root)"/*-containers/*containers.json /dev/null || return 0
-  local listed
-  if ! listed=$(timeout -k 1 10 podman ps -a --no-trunc --format '{{.ID}} {{.Image}} {{.Names}} {{.Command}}' 2>&1); then
-    ! type -P podman > /dev/null || answer podman-error "${listed:-no response}"
+  grep -qs '[[:alnum:]]' "${stores[@]}" && type -P podman > /dev/null || return 0
+  if ! listed=$(timeout -k 1 10 podman ps -a --no-trunc --format '{{.ID}}' 2>&1); then
+    ! grep -qsi etcd "${stores[@]}" || answer podman-error "${listed:-no response}"
     return 0
   fi
-  grep -i etcd <<< "$listed" | grep -oE '^[0-9a-f]{64}' | while read -r id; do
-    answer "podman $id" "$(timeout -k 1 10 podman container inspect -f '{{json .}}' "$id" 2>/dev/null | base64 -w0)"
-  done
+  mapfile -t ids < <(grep -oE '^[0-9a-f]{64}' <<< "$listed")
+  [ "${#ids[@]}" = 0 ] || answer podman "$(
+    timeout -k 1 10 podman container inspect -f '{{json .}}' "${ids[@]}" 2>/dev/null |
+      while IFS= read -r line; do echo "container=$(base64 -w0 <<< "$line")"; done
+  )"
+}
+
+# $1 is /proc/PID/root, followed by a path. Answers whether that process sees the host's file there, or another.
+ask_view() {
+  local view=absent
+  [ ! -e "$1" ] || view=other
+  [ ! "$1" -ef "/${1#*[0-9]/root/}" ] || view=same
+  answer "view $1" "$view"
 }
 
 # The arguments are systemd's directories.

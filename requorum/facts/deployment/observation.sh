@@ -94,12 +94,22 @@ show_modified() {
     answer "modified $1" "$(date -r "$1" '+%F %T')"
 }
 
+show_time() {
+    answer "time $1" "$(date -d "@$1" '+%F %T')"
+}
+
+# Say whether process $2 sees the host's own file at path $1.
+show_shared() {
+    [ ! "/proc/$2/root$1" -ef "$1" ] || answer "shared $2 $1" yes
+}
+
 # Print the last lines that match pattern $1, of a log of kind $2 and name $3.
 show_log() {
     answer "log $2 $3" "$(
         case $2 in
             file) [ ! -f "$3" ] || timeout 5 tac -- "$3";;
             unit) timeout 5 journalctl -qar -o cat -u "$3";;
+            journal) timeout 5 journalctl -qar -o json PACKAGE={embed,etcdmain,pkg/flags} "$3";;
             *) timeout 5 "$2" logs --tail 50000 "$3" 2>&1 | tac;;
         esac | grep -aE -m 200 "$1" | tac
     )"

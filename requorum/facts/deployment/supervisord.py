@@ -34,6 +34,7 @@ class Program:
     """The name of its process."""
     group: str
     command: str = field(repr=False)
+    """Quoted so that a shell would pass the same words as supervisord, which uses none."""
     directory: str
     user: str
     environment: Mapping[str, str] = field(repr=False)
@@ -168,7 +169,7 @@ def _program(daemon: Daemon, main: str, sections: Mapping[str, _Section], title:
         daemon,
         process,
         group,
-        command=own.get("command", "").replace("\n", " ").strip(),
+        command=_quote_for_shell(own.get("command", "")),
         directory=own.get("directory", ""),
         user=own.get("user") or shared.get("user", ""),
         environment=environment,
@@ -176,6 +177,16 @@ def _program(daemon: Daemon, main: str, sections: Mapping[str, _Section], title:
         files=tuple(dict.fromkeys((main, own["__file__"]))),
         is_controllable=has_server and "supervisorctl" in sections and "rpcinterface:supervisor" in sections,
     )
+
+
+def _quote_for_shell(command: str) -> str:
+    """Split a command as supervisord does, and quote each word. Only the unknown values of `_expand` stay computed."""
+    try:
+        words = shlex.split(re.sub(r"\$\(printenv (\w+)\)", "\0\\1\0", command))
+    except ValueError:  # supervisord cannot start it either.
+        return ""
+    # A word with a NUL is always put in single quotes.
+    return re.sub("\0(\\w+)\0", "'\"$(printenv \\1)\"'", shlex.join(words))
 
 
 def _logs(section: _Section, stem: str) -> Iterator[str]:

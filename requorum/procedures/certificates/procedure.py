@@ -23,6 +23,7 @@ from requorum.facts.pki.certificates import PAIRS
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.certificates import rules
+from requorum.procedures.companions import describe_companions
 from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
 from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
@@ -202,6 +203,7 @@ class CertificateRepair(Repair):
             if self._only_restarts:
                 text = "etcd will restart, one host at a time. Its clients then need certificates that the new files trust."
             yield from about(restarted, "Restart", f"{text} {self._describe_pause()}".strip())
+            yield from describe_companions(self.run, restarted)
 
     def _describe_pause(self) -> str:
         if self.run.current_diagnosis.down and not self._has_running_majority():

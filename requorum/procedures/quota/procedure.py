@@ -247,6 +247,9 @@ class RaiseQuota(Repair):
         """Return whether the quorum can spare a member only once the other hosts have joined."""
         return can_wait_for_joins(roles) and not can_spare_a_member(roles, Moment.AFTER_REMOVALS)
 
+    def find_restarted(self) -> list[str]:
+        return list(self.work.hosts)
+
     def can_postpone_restart(self, current: HostFacts) -> bool:
         """Return whether a defragmented member keeps its old quota during the joins.
 

@@ -23,6 +23,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item
+from requorum.procedures.companions import describe_companions
 from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
 from requorum.procedures.start.trial import try_copies
@@ -107,6 +108,7 @@ class StartRepair(Repair):
         yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
         yield from about(self._hung, "Hung", "etcd does not respond and makes no progress. It will be killed.")
         yield from about(self._stopped, "Start", self.describe())
+        yield from describe_companions(self.run, self._stopped)
         if self.run.current_diagnosis.lacks_login:
             yield "No login", _WITHOUT_LOGIN
 

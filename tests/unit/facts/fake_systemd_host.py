@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 
 from requorum.remote import Output
 from tests.unit.local_shell import LocalShell, stand_in
@@ -34,6 +35,7 @@ class FakeSystemdHost:
     """Runs batches in bash, with every system directory moved under `root`."""
 
     name = "h"
+    host = SimpleNamespace(address="192.0.2.1")
     root: Path
     round_trips: int = 0
     printed: list[str] = field(default_factory=list)

@@ -1,0 +1,73 @@
+"""Find the other programs that end when etcd is stopped: those in its container, or in the unit that is stopped. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+
+from requorum.etcd.config.model import Launch
+from requorum.etcd.config.observed import Launcher
+from requorum.etcd.config.shell import SHELLS
+from requorum.facts.containers.docker import DOCKER, Container, is_container_group
+from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.runtime import KUBELET
+
+_AUXILIARY = re.compile(
+    r"etcd(ctl|utl|[-_]?v?[\d.]*)"
+    r"|((docker|podman|dumb)-|my_)?init|tini.*|catatonit|pause|systemd|\(.*\)|s6-.*|runsv(dir)?|supervis(e|ord)"
+    r"|su|sudo|runuser|flock|timeout|unshare|docker(-current)?|podman|conmon|runc|crun"
+    r"|cat|tee|tail|ts|sed|[gm]?awk|grep|logger|svlogd|multilog|rotatelogs|cronolog|systemd-cat"
+)
+"""Matches etcd's own programs, init processes, wrappers and log pipes."""
+_STOPS_UNITS = re.compile(r"\bsystemctl(?: +-\S+)* +stop((?: +[\w:.@-]+)+)|\bservice +([\w.@-]+) +stop")
+
+
+def find_for_launcher(found: Discovered, launcher: Launcher, container: Container | None) -> tuple[str, ...]:
+    """Return the names of the programs that a launcher's stop command ends besides etcd."""
+    groups = set()
+    for stop in _STOPS_UNITS.finditer(launcher.stop):
+        for name in (stop[1] or stop[2]).split():
+            groups |= _find_unit_groups(found, name.removesuffix(".service") + ".service")
+    if container and not re.search(r"\b(docker|podman)\b[^;&|]* exec ", launcher.stop):
+        groups |= _find_container_groups(found, container)
+    return _name_programs(found, groups)
+
+
+def find_for_definition(found: Discovered, unit: str, launch: Launch | None) -> tuple[str, ...]:
+    """Return the names of the other programs in etcd's unit, Compose service or static pod."""
+    groups = set()
+    if unit not in (DOCKER, KUBELET):
+        groups = _find_unit_groups(found, unit)
+    named = [container for container in found.containers if launch and container.name == launch.container]
+    if named:
+        groups |= _find_container_groups(found, named[0])
+    elif found.is_run_by_platform or (launch and launch.image):
+        with_etcd = set(filter(is_container_group, found.processes.values()))
+        if len(with_etcd) == 1:
+            groups |= with_etcd
+    return _name_programs(found, groups)
+
+
+def _find_container_groups(found: Discovered, container: Container) -> set[str]:
+    return {program.group for program in found.programs if container.id in program.group}
+
+
+def _find_unit_groups(found: Discovered, unit: str) -> set[str]:
+    """Return the cgroups that systemd empties when it stops a unit."""
+    for candidate in found.candidates:
+        if unit in (candidate.name, *candidate.aliases):
+            unit = candidate.name
+            text = "\n".join(found.files.texts.get(path, "") for path in candidate.files)
+            modes = re.findall(r"(?m)^KillMode *= *(\S*)", text)
+            # A supervisor stops its programs itself.
+            if modes and modes[-1] in ("process", "none") and not candidate.is_shared:
+                return set()
+    return {program.group for program in found.programs if unit in program.group.split("/")}
+
+
+def _name_programs(found: Discovered, groups: Collection[str]) -> tuple[str, ...]:
+    names = set()
+    for program in found.programs:
+        if program.group in groups and program.executable not in SHELLS and not _AUXILIARY.fullmatch(program.name):
+            names.add(program.name)
+    return tuple(sorted(names))
