@@ -313,6 +313,8 @@ class FakeRemote:
         match words:
             case ["answer", "traces" | "note" as topic]:
                 return {topic: ""}
+            case ["ask_docker_containers"]:  # Discovery has already listed the only one.
+                return {}
             case ["ask_podman"] | ["ask_parents", _] | ["show_unit", _] | ["show_log", *_] | ["show_modified", _]:
                 return {}
             case ["ask_script", path]:
