@@ -31,6 +31,7 @@ from lab import (
     requirements,
     rhel7,
     rootfs,
+    runit,
     saved,
     state,
     supervisord,
@@ -282,7 +283,7 @@ def _build_root(spec: Spec, packages: tuple[str, ...], say: Callable[[str], None
     topology = "kubeadm" if spec.kubernetes else spec.topology
     if topology == "supervisord":
         topology = "external"
-        packages = (*packages, supervisord.PACKAGE)
+        packages = (*packages, supervisord.PACKAGE, runit.PACKAGE)
     wanted = (spec.release, topology, spec.has_standins, binaries.directory(spec.etcd), packages)
     if spec.kubernetes and not kubernetes_programs.path_of(rootfs.path_of(*wanted), spec.kubernetes).is_dir():
         requirements.require_for_kubernetes(spec.kubernetes)

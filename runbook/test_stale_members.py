@@ -37,7 +37,7 @@ def resumed_survivor(roles: Roles) -> set[str]:
 
 @role
 def without_member(roles: Roles) -> set[str]:
-    """Select the hosts that are declared lost and respond over SSH, but on which no member could be identified."""
+    """Select the hosts that respond over SSH, but on which no member could be identified."""
     return set(roles.without_member)
 
 
@@ -51,6 +51,15 @@ def test_fence_stale_member(host: Host) -> None:
     with postcondition("the fence is on disk, so it outlasts a reboot"):
         fence = host.file(host.facts.unit.runtime.fence)
         assert fence.is_file, f"{fence.path} is missing."
+
+
+@step(21.8, "Stop the host that cannot be fenced", on=without_member, when=ACTS, parallel=True, needs_login=False)
+def test_stop_without_fence(host: Host) -> None:
+    """The host's launcher could start an etcd without data. If it is known to have none, a guard kills any such etcd."""
+    with action("guard an emptied host, and run the stop command if one is known") as executor:
+        executor.apply(operations.without_member.stop(host.without_member))
+    with postcondition("no etcd is running", otherwise="Stop etcd on this host, then rerun."):
+        wait_until(host.is_free_of_etcd, timeout=5)
 
 
 @step(22, "Fence the host without the cluster's data", on=Role.EMPTIED, when=ACTS, parallel=True)
@@ -69,15 +78,6 @@ def test_fence_emptied(host: Host, cluster: Cluster) -> None:
     with postcondition("the fence is on disk, so it outlasts a reboot"):
         fence = host.file(host.facts.unit.runtime.fence)
         assert fence.is_file, f"{fence.path} is missing."
-
-
-@step(30.15, "Stop the host that cannot be fenced", on=without_member, when=ACTS, stage="3 remove members")
-def test_stop_without_fence(host: Host) -> None:
-    """The host is declared lost, but it is up, and its launcher could start an etcd without data."""
-    with action("run the stop command, if one is known") as executor:
-        executor.apply(operations.without_member.stop(host.without_member))
-    with postcondition("no etcd is running"):
-        assert host.is_free_of_etcd(), "etcd is running, although the host is declared lost. Stop it, then rerun."
 
 
 @step(44.2, "Remove any learners after an interruption", on=resumed_survivor, when=FROM_SURVIVOR)

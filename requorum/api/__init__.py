@@ -159,6 +159,7 @@ _SUBJECTS = {
     "Masters": "requorum.platforms.openshift.fixture",
     "compare_with_backups": "requorum.procedures.backup.hosts",
     "inspect_newest_backup": "requorum.procedures.backup.newest",
+    "TrialStart": "requorum.procedures.emptied",
     "Restoration": "requorum.procedures.restore.fixture",
     "compare_with_snapshot": "requorum.procedures.restore.fixture",
     "distribute_snapshot": "requorum.procedures.restore.snapshots.trial",
@@ -174,6 +175,7 @@ if TYPE_CHECKING:
     from requorum.platforms.openshift.fixture import Masters
     from requorum.procedures.backup.hosts import compare_with_backups
     from requorum.procedures.backup.newest import inspect_newest_backup
+    from requorum.procedures.emptied import TrialStart
     from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
     from requorum.procedures.restore.snapshots.trial import distribute_snapshot
     from requorum.procedures.undelete.procedure import Undelete

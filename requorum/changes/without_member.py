@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from requorum.bundle import shell_script
 from requorum.changes.base import ScriptChange, quote
 from requorum.facts.machine.process import IS_RUNNING
+from requorum.remote.script import UNLISTED
 
 
 @dataclass(frozen=True)
@@ -26,7 +27,7 @@ class RunStopCommand(ScriptChange):
         return f'{IS_RUNNING}[ -n "${{has_run-}}" ] && ! etcd_lives'
 
     def act(self) -> str:
-        return f"""{shell_script("runtimes/data_only/launcher.sh")}
+        return f"""{UNLISTED}{shell_script("runtimes/data_only/launcher.sh")}
 found() {{ echo "etcd is still running after this stop command:" {quote(self.command)}; }}
 detach {quote(self.command)} timeout -k 1 20 > /dev/null 2>&1
 wait $!

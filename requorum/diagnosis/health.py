@@ -15,7 +15,7 @@ from requorum.facts.containers import manifest
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import certificate_requests
 from requorum.facts.state.api import Member
-from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
+from requorum.facts.without_member import EMPTIED, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -31,6 +31,9 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
     """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
     if not isinstance(facts, UnreachableHost):
         return []
+    if isinstance(facts, EmptiedHost):
+        remedy = f"A recovery learns them, and lets the host join:\n  {invocation.command('recovery')}"
+        return [Problem("settings-unknown", facts.name, f"The host {EMPTIED}.", remedy)]
     if isinstance(facts, HostWithoutMember):
         summary = f"The host is declared lost, and is not fenced. It {NO_MEMBER}: {facts.reason.rstrip('.')}."
         remedy = f"{facts.advice}\nThen run `{invocation.command('recovery')}` to make it a member again."

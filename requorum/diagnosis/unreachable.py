@@ -12,7 +12,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import urls_of
 from requorum.facts.state.api import Member
-from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
+from requorum.facts.without_member import NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.inventory import Inventory, match_host_name
 from requorum.inventory.decisions import can_name_member
 from requorum.parsing.urls import THIS_MACHINE
@@ -109,13 +109,17 @@ def is_declared_lost(name: str, inventory: Inventory, survey: Survey, member: Me
     """Return whether a host is declared lost, and nothing responds at its addresses or at those of `member`.
 
     If the inventory has no host for `member`, `name` is empty, and `--lost` has to name the member itself.
+    A host that is known to have no data needs no declaration.
     """
     if member and not name:
         is_named = any(is_name_of(member, word) for word in inventory.decisions.lost if word not in survey)
         return is_named and not shows_signs_of_life(name, member, survey)
     facts = survey[name]
-    if not inventory.consent.is_lost(name) or not isinstance(facts, UnreachableHost) or facts.alive:
+    is_gone = inventory.consent.is_lost(name) or isinstance(facts, EmptiedHost)
+    if not is_gone or not isinstance(facts, UnreachableHost) or facts.alive:
         return False
+    if isinstance(facts, EmptiedHost) and facts.may_be_restarting:
+        return True
     addresses = addresses_of_host(name, inventory, survey) | (addresses_of_member(member) if member else set())
     return not is_listening(addresses, survey)
 

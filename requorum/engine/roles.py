@@ -185,7 +185,9 @@ class Roles:
     approved_steps: Collection[str] = ()
     """See `Run.approved_steps`."""
     without_member: Collection[str] = ()
-    """The hosts that are declared lost and respond over SSH, but on which no member could be identified."""
+    """The hosts that respond over SSH, but on which no member could be identified. They are emptied or declared lost."""
+    emptied_joiners: Collection[str] = ()
+    """Those of them that are to join once a trial start has shown their settings."""
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""

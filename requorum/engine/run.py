@@ -23,7 +23,7 @@ from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.members import may_join
+from requorum.diagnosis.verdict.members import find_emptied_joiners, may_join
 from requorum.engine.base_run import BaseRun, ByType
 from requorum.engine.comparisons.members import compare_members
 from requorum.engine.platform import Platform
@@ -33,7 +33,7 @@ from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Sur
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
-from requorum.facts.without_member import hosts_without_member
+from requorum.facts.without_member import emptied_hosts, hosts_without_member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.problems import Problem
@@ -313,7 +313,8 @@ class Run(BaseRun):
 
     def second_cluster_warning(self) -> str:
         """Return the warning that unreached hosts can form the old quorum; empty if they cannot."""
-        return describe_second_cluster(self.marker, self.inventory.host_names, self.reached)
+        inspected = [*self.reached, *emptied_hosts(self.survey)]
+        return describe_second_cluster(self.marker, self.inventory.host_names, inspected)
 
     def client_rollback_obstacles(self) -> list[Problem]:
         """Return what prevents the platforms' files on the control node from being restored."""
@@ -326,7 +327,8 @@ class Run(BaseRun):
         without_member = hosts_without_member(self.survey)
         is_current = roles is not None and roles.without_member == without_member
         if not (roles and is_current) or basis != (roles.inventory, roles.diagnosis, roles.reached, roles.all_reached):
-            roles = self._roles = Roles(*basis, self.orders(), self.approved_steps, without_member)
+            emptied = find_emptied_joiners(self.inventory, self.survey)
+            roles = self._roles = Roles(*basis, self.orders(), self.approved_steps, without_member, emptied)
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:

@@ -151,6 +151,8 @@ class HostFacts:
     """How etcd last ended. A survey reads this only for a member that does not serve."""
     links: tuple[Link, ...] = ()
     """Whether it reaches the other members. They are probed only if a running member should have a leader and has none."""
+    companions: tuple[str, ...] = field(default=(), compare=False)
+    """The names of the other programs that a stop of etcd also stops."""
 
     @property
     def hung_process(self) -> Process | None:

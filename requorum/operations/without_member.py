@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from requorum.changes import Change
+from requorum.changes.guard import StartGuard
 from requorum.changes.without_member import RunStopCommand
-from requorum.facts.without_member import HostWithoutMember
+from requorum.facts.without_member import EmptiedHost, HostWithoutMember
 
 
 def stop(host: HostWithoutMember) -> list[Change]:
-    """Run the host's stop command, if one is known."""
+    """Run the host's stop command, if one is known. An emptied host is guarded first."""
+    if isinstance(host, EmptiedHost):
+        return [StartGuard(host.name), RunStopCommand(host.name, host.stop_command)]
     return [RunStopCommand(host.name, host.stop_command)] if host.stop_command else []

@@ -10,6 +10,7 @@ import pytest
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.base_run import BaseRun
 from requorum.plugin.output.screen import Write
+from requorum.plugin.steps.definition import Step
 from requorum.procedures.description import Item
 
 IMPLEMENTATIONS = {"hosts": "requorum.plugin.hosts.run_hooks:HostRunHooks"}
@@ -25,6 +26,10 @@ class RunHooks:
 
     def begin_steps(self) -> None:
         """Start any work that the controller does beside the steps."""
+
+    def prepare_step(self, step: Step, host: str) -> str:
+        """Bring the run up to date before a step. Return why the step does not apply to its host, if that is so."""
+        return ""
 
     def end_steps(self, write: Write) -> None:
         """Finish that work."""

@@ -9,11 +9,13 @@ from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
+from requorum.engine.emptied.joiners import find_hosts_to_learn
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import Bump
-from requorum.facts.without_member import NO_MEMBER, hosts_without_member
+from requorum.facts.without_member import EMPTIED, NO_MEMBER, emptied_hosts, hosts_without_member
 from requorum.procedures.base import Item
+from requorum.procedures.companions import COMPANIONS, describe_companions, find_stopped_hosts
 from requorum.procedures.restart_order import Moment, can_spare_a_member
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
@@ -23,7 +25,7 @@ TAKEN, REVISION = "Taken", "Revision"
 """The labels of a snapshot's age and of the bump. Their numbers can grow."""
 _REASON = "Reason"
 """The label of why a host is left out. It may have a number that changes, such as the free space."""
-NOT_BINDING = (_PROTECTION, TAKEN, REVISION, _REASON)
+NOT_BINDING = (COMPANIONS, _PROTECTION, TAKEN, REVISION, _REASON)
 """The labels of the items that may change without voiding a confirmation."""
 
 
@@ -52,6 +54,7 @@ def host_changes(run: Run) -> Iterator[Item]:
     yield from _moves(run)
     yield from _joins(run, run.current_diagnosis)
     yield from _runtime_changes(run)
+    yield from describe_companions(run, find_stopped_hosts(run))
 
 
 def no_return_notice(what: str, *, has_site_steps: bool) -> str:
@@ -92,7 +95,7 @@ def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
 def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
     yield from about(to_fence, "Fence", FENCE_NOTICE)
-    if not to_fence:
+    if not to_fence and not emptied_hosts(run.survey):
         yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
     yield from about(
         unreachable_hosts(run),
@@ -114,9 +117,21 @@ def unreachable_hosts(run: Run) -> list[str]:
     return [name for name in run.inventory.host_names if name not in responding]
 
 
-def without_member(run: Run) -> list[Item]:
-    return about(
-        hosts_without_member(run.survey),
+def without_member(run: Run) -> Iterator[Item]:
+    emptied = emptied_hosts(run.survey)
+    yield from about(
+        emptied,
+        "Guard",
+        f"Such a host {EMPTIED}. Requorum will run its stop command, and kill any etcd that starts there during this run. "
+        "An abort does not start it again.",
+    )
+    yield from about(
+        find_hosts_to_learn(run),
+        "Rejoin",
+        "Once the cluster accepts writes, a trial start will show the settings. The host will then be fenced, and join.",
+    )
+    yield from about(
+        [name for name in hosts_without_member(run.survey) if name not in emptied],
         "Unfenced",
         f"Such a host {NO_MEMBER}, and so cannot fence it. "
         "Requorum will run its stop command if one is known, and verify that no etcd is running there.",

@@ -24,7 +24,7 @@ def leave_out_unfit(run: Run, found: Diagnosis, decide_again: Callable[[Run], Di
     if not found.joiners or found.restore or found.rollback or found.verdict is Verdict.UNDELETE:
         return found
     view = run.with_diagnosis(found)
-    surveyed = uncorrected(view, [problem for name in found.joiners for problem in _find_obstacles(view, name)])
+    surveyed = uncorrected(view, [problem for name in found.joiners for problem in find_obstacles(view, name)])
     known = [problem for problem in found.problems if problem.host in found.joiners and not problem.decisions]
     obstacles = tuple(dict.fromkeys((*known, *surveyed)))
     if not (unfit := {problem.host for problem in obstacles}):
@@ -35,7 +35,7 @@ def leave_out_unfit(run: Run, found: Diagnosis, decide_again: Callable[[Run], Di
     return found.refused(obstacles) if found.may_continue else found
 
 
-def _find_obstacles(run: Run, name: str) -> Iterator[Problem]:
+def find_obstacles(run: Run, name: str) -> Iterator[Problem]:
     """Yield what the survey shows to prevent a join. What also prevents a fence or a backup is for `check_host`."""
     facts, authority, etcd = run.reached[name], Authority(run), EtcdMember(run, name)
     survivor = authority.as_renewed(EtcdMember(run, run.current_diagnosis.survivor))

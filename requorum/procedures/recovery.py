@@ -8,6 +8,7 @@ from dataclasses import replace
 from requorum import operations
 from requorum.audit.report.terms import RECOVERY
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.emptied.joiners import find_hosts_to_learn
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import is_past_no_return
 from requorum.procedures import consequences
@@ -63,7 +64,7 @@ def _point_of_no_return(run: Run, diagnosis: Diagnosis, *, has_site_steps: bool)
         what = f"correcting the peer URL of {diagnosis.survivor} in the member list"
     elif serving and operations.membership.update_moved_members(serving, run.reached.values()):
         what = "writing the first new address into the member list"
-    elif diagnosis.joiners:
+    elif diagnosis.joiners or find_hosts_to_learn(run):
         what = "adding the first member"
     else:
         return "The member list will not change."

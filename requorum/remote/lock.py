@@ -27,7 +27,7 @@ LOST = "requorum: lock-lost:"
 RUN_PREFIX = "run "
 """Follows `LOST` if another run has the lock. Without it the lock is free."""
 
-_IS_RUNNING = """
+IS_RUNNING = """
 is_running() {  # succeeds if process $1 is running and has the start time $2
   local stat
   { read -r stat < "/proc/$1/stat"; } 2>/dev/null || return 1
@@ -79,7 +79,7 @@ class HostLock:
 FREE = HostLock("", alive=False, busy=False)
 
 COMMAND = f"""#: read the host lock
-{_IS_RUNNING}
+{IS_RUNNING}
 [ -e {PATH} ] || exit 0  # reading must not create the file
 flock -s -n {PATH} true && busy=no || busy=yes
 line=$(cat {PATH}) || exit
@@ -120,7 +120,7 @@ def claim_again(owner: Owner, still_active: str) -> str:
 
 def _claim_script(owner: Owner, condition: str) -> str:
     quote = shlex.quote
-    return f"""{_IS_RUNNING}
+    return f"""{IS_RUNNING}
 [ -d {dirname(PATH)} ] || mkdir -m 0755 {dirname(PATH)}
 exec 8>>{PATH} || exit
 flock -w {WAIT_SECONDS} 8 || {{ echo {BUSY}; exit 0; }}

@@ -18,7 +18,7 @@ from requorum.diagnosis.wording import as_sentence, lines, names_of, set_lost
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
 from requorum.facts.state.api import MemberList
-from requorum.facts.without_member import describe_lost
+from requorum.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Evidence, Problem
@@ -125,6 +125,7 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     reached = reached_hosts(survey)
     uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
     gone = [facts.name for facts in reached if not has_history(facts) and not facts.db_only_revision]
+    gone += emptied_hosts(survey)
     unused_copies = [describe_unused_copies(facts) for facts in reached if facts.left_behind]
     blank_voters = find_blank_voters(reached)
     if blank_voters and (uninspected or gone or len(blank_voters) > 1):
@@ -143,7 +144,7 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
 def _is_inspected(facts: HostFacts | UnreachableHost) -> bool:
     """Return whether a host serves, has no data, or has shown how far its data goes."""
     if isinstance(facts, UnreachableHost):
-        return False
+        return isinstance(facts, EmptiedHost)
     data = facts.data
     return data is None or not data.error or bool(data.db or data.log or facts.forks)
 

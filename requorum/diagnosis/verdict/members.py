@@ -51,6 +51,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member, MemberList
+from requorum.facts.without_member import emptied_hosts
 from requorum.inventory import Inventory
 
 
@@ -277,6 +278,11 @@ class Outage:
 
 def may_join(inventory: Inventory, name: str) -> bool:
     return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
+
+
+def find_emptied_joiners(inventory: Inventory, survey: Survey) -> list[str]:
+    """Return the hosts that are to join once a trial start has shown their settings."""
+    return [name for name in emptied_hosts(survey) if may_join(inventory, name)]
 
 
 def classify(

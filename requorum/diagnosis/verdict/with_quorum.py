@@ -11,7 +11,7 @@ from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.unreachable import shows_signs_of_life
 from requorum.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.diagnosis.verdict.data_loss import loss_with_quorum
-from requorum.diagnosis.verdict.members import Hosts, MemberState, Quorum, classify_quorum
+from requorum.diagnosis.verdict.members import Hosts, MemberState, Quorum, classify_quorum, find_emptied_joiners
 from requorum.diagnosis.verdict.names import Verdict
 from requorum.diagnosis.verdict.result import Diagnosis, in_order, unproven
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
@@ -88,7 +88,8 @@ def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
     hosts, joiners = quorum.hosts, quorum.joiners
     dropped = [one.member for one in quorum.having(MemberState.NEVER_STARTED)]
     listed = replace(quorum.listed, members=tuple(m for m in quorum.listed.members if m not in dropped))
-    pending = _pending_on_hosts(hosts.reached, joiners, quorum.member_hosts, listed)
+    emptied = find_emptied_joiners(hosts.inventory, hosts.survey)
+    pending = _pending_on_hosts(hosts.reached, {*joiners, *emptied}, quorum.member_hosts, listed)
     pending += [f"Learner {member.hex_id} has to be removed." for member in dropped]
     pending += moves.pending_updates(quorum)
     pending += pending_client_work(hosts.inventory, hosts.survey, listed, whole=is_complete)

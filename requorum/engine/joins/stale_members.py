@@ -34,6 +34,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.network import ports
 from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
+from requorum.facts.without_member import emptied_hosts
 from requorum.inventory import EtcdHost
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
@@ -106,7 +107,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
     run, reached = cluster.run, cluster.reached
     run.defer_if_assumed()
     unreachable = _unreachable_hosts(run)
-    if not unreachable and set(run.inventory.decisions.lost) <= set(run.survey):
+    if len(reached) == len(run.survey) and set(run.inventory.decisions.lost) <= set(run.survey):
         return []
     signs = _find_signs_of_life(run, unreachable, reached)
     if not signs:
@@ -277,7 +278,8 @@ def _lock(run: Run, facts: HostFacts) -> None:
 
 
 def _unreachable_hosts(run: Run) -> list[EtcdHost]:
-    return [run.inventory.host(name) for name, facts in run.survey.items() if isinstance(facts, UnreachableHost)]
+    names = [name for name, facts in run.survey.items() if isinstance(facts, UnreachableHost)]
+    return [run.inventory.host(name) for name in names if name not in emptied_hosts(run.survey)]
 
 
 def _probe(run: Run, reached: Sequence[HostFacts], seconds: float, through: Mapping[str, Dialler]) -> list[str]:

@@ -15,10 +15,12 @@ from requorum.etcd.config.observed import ObservedSource, launcher_of
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import started_hosts
-from requorum.facts.without_member import HostWithoutMember
+from requorum.facts.without_member import EMPTIED, EmptiedHost, HostWithoutMember
 
 
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:
+    if isinstance(facts, EmptiedHost):
+        return (("etcd", f"The host {EMPTIED}."), ("settings", facts.reason))
     if isinstance(facts, HostWithoutMember):
         return (("etcd", f"no member identified: {facts.reason}"), ("next", facts.advice))
     if isinstance(facts, UnreachableHost):
@@ -59,11 +61,13 @@ def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], .
     return tuple(rows)
 
 
-def describe_commands(hosts: Iterable[HostFacts]) -> list[tuple[str, str]]:
+def describe_commands(hosts: Iterable[HostFacts | UnreachableHost]) -> list[tuple[str, str]]:
     """Return the commands of the hosts' launchers, as pairs of label and text."""
     names_by_commands: dict[str, list[str]] = {}
     for facts in hosts:
-        if launcher := launcher_of(facts.conf):
+        if isinstance(facts, EmptiedHost):
+            names_by_commands.setdefault(f"  {facts.stop_command}\n  {facts.start_command}", []).append(facts.name)
+        elif not isinstance(facts, UnreachableHost) and (launcher := launcher_of(facts.conf)):
             names_by_commands.setdefault(f"  {launcher.stop}\n  {launcher.start}", []).append(facts.name)
     return [
         ("Commands", f"To stop and start etcd on {', '.join(names)}, Requorum runs:\n{commands}")
@@ -97,7 +101,7 @@ def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
     if isinstance(facts, UnreachableHost) and not isinstance(facts, HostWithoutMember):
         return "unreachable"
     if not isinstance(facts, HostFacts):
-        return "unknown"
+        return "stopped" if isinstance(facts, EmptiedHost) else "unknown"
     if facts.api.is_healthy:  # even if the process was forced: the report concludes from this that there is a quorum
         return "serving"
     if facts.forced:
@@ -110,6 +114,8 @@ def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
 def data_state(facts: AnyFacts | UnreachableHost, other_histories: Collection[str]) -> DataState:
     if facts.name in other_histories:
         return "other-history"
+    if isinstance(facts, EmptiedHost):
+        return "gone"
     if not isinstance(facts, HostFacts) or facts.api.is_healthy:
         return ""
     if facts.machine.data_hidden:

@@ -6,7 +6,6 @@ The sources count in this order: the inventory, the process, the launcher's pres
 
 from __future__ import annotations
 
-import json
 import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -23,7 +22,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.facts.containers.docker import Container
 from requorum.facts.deployment import observation_peers as others
 from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.facts.deployment.discovery_errors import DiscoveryError, UnknownSettings
 from requorum.facts.deployment.observation_commands import Started as Started
 from requorum.facts.deployment.observation_commands import find_redirections, find_unit
 from requorum.facts.deployment.start_command import check_start_command
@@ -33,6 +32,7 @@ from requorum.remote import Remote
 
 _OF_THE_NEXT_START = ("quota-backend-bytes", "initial-cluster", "initial-cluster-state")
 """Requorum advises edits of these, which count before etcd is restarted."""
+_PEER_TLS_FILES = tuple(f"peer-{name}" for name in TLS_FILES)
 _DATA = "the member's data"
 
 
@@ -62,7 +62,7 @@ def observe(
 
     inventory = Observation("the inventory").adding(given)
     definition = sources.read_definition(commands)
-    processes = sources.read_processes()
+    processes = sources.read_processes() or sources.read_trial()
     pid = _choose_process(name, processes, combine([inventory, definition.observation]))
     process = processes.get(pid, Observation())
     if pid and not process.is_whole:
@@ -140,7 +140,7 @@ def _choose_process(host: str, processes: Mapping[int, Observation], expected: O
         raise DiscoveryError(Problem("settings-overridden", host, " ".join(differences), remedy))
     if len({processes[pid].resolve("data-dir") for pid in matching}) > 1:
         reason = "Several etcd processes are running, and any of them may be the member."
-        raise DiscoveryError(_ask_for(host, {"data-dir": None}, reason))
+        raise UnknownSettings({"data-dir": None}, reason).as_error(host)
     return min(matching, default=0)
 
 
@@ -198,7 +198,7 @@ def _require_log_explained(host: str, sources: Sources, definition: Definition, 
         and not _was_edited(sources, definition.files, logged)
     ):
         reason = f"Its log shows {used}, but {definition.observation.settings['data-dir'].path} has {defined}."
-        raise DiscoveryError(_ask_for(host, {"data-dir": None}, reason))
+        raise UnknownSettings({"data-dir": None}, reason).as_error(host)
 
 
 def _was_edited(sources: Sources, files: Sequence[str], logged: Logged) -> bool:
@@ -212,42 +212,90 @@ def _complete(
     host: str, sources: Sources, ranked: Sequence[Observation], peers: Sequence[EtcdConfig], *, has_definition: bool
 ) -> Observation:
     """Combine the sources, and fill the gaps from the data and the other members. Raises DiscoveryError if one is left."""
-    ranked = list(ranked)
-    for _ in range(2):  # The others may show where the data is, and the data who the member is.
-        ranked.append(_read_data(sources, combine(ranked)))
-        if peers:
-            addresses = (sources.remote.host.address, sources.found.specifiers.get("H", ""))
-            ranked.append(
-                Observation(other_members.ORIGIN).adding(others.find_identity(combine(ranked), peers, addresses))
-            )
+    ranked = [*ranked, _find_data_like_others(sources, combine(ranked), peers)]
+    ranked.append(_read_data(sources, combine(ranked)))
+    if peers and _has_wal(sources, combine(ranked)):
+        ranked.append(_identify(sources, combine(ranked), peers))
+        for _ in range(2):  # The URLs show whether the settings of TLS are needed.
             ranked.append(_borrow(sources, combine(ranked), peers, has_definition=has_definition))
     known = combine(ranked)
-    if unknown := _list_unknown(sources, known):
-        suggestions = {name: others.suggest(name, known, peers) for name in unknown}
-        reason = f"Requorum has looked at the processes, the log, the data and {sources.launcher.name}."
-        if known.get("config-file") and not known.is_whole:
-            reason = f"etcd's configuration file, {known.get('config-file')}, is missing or is not valid YAML."
-        has_traces = sources.found.processes or sources.found.data or has_definition or known.is_known("data-dir")
-        problem = _ask_for(host, suggestions, reason)
-        raise DiscoveryError(problem, is_blank=not has_traces, stop_command=sources.launcher.stop)
-    return known
+    if not _list_unknown(sources, known):
+        return known
+    has_traces = sources.found.processes or sources.found.data or has_definition or known.is_known("data-dir")
+    unknown = _describe_unknown(sources, known, peers)
+    raise unknown.as_error(host, is_blank=not has_traces, stop_command=sources.launcher.stop)
+
+
+def _describe_unknown(sources: Sources, known: Observation, peers: Sequence[EtcdConfig]) -> UnknownSettings:
+    """Return every setting to ask for, including those that the suggested values would make necessary."""
+    likely = _assume_like_others(sources, known, peers)
+    suggestions = {}
+    for name in _list_needed(sources, likely):
+        if not known.is_known(name):
+            suggestions[name] = likely.get(name) if likely.is_known(name) else None
+    if known.get("config-file") and not known.is_whole:
+        reason = f"etcd's configuration file, {known.get('config-file')}, is missing or is not valid YAML."
+        return UnknownSettings(suggestions, reason)
+    return UnknownSettings(
+        suggestions,
+        f"Requorum has looked at the processes, the log, the data and {sources.launcher.name}.",
+        sources.launcher,
+        sources.on_host(known.resolve("data-dir")),
+        sources.on_host(known.resolve("wal-dir")),
+        "" if sources.launch.image else likely.get(DIRECTORY),
+    )
+
+
+def _identify(sources: Sources, known: Observation, peers: Sequence[EtcdConfig]) -> Observation:
+    addresses = (sources.remote.host.address, sources.found.specifiers.get("H", ""))
+    return Observation(other_members.ORIGIN).adding(others.find_identity(known, peers, addresses))
+
+
+def _assume_like_others(sources: Sources, known: Observation, peers: Sequence[EtcdConfig]) -> Observation:
+    """Return the settings with what the other members suggest. It takes evidence or the operator's word to use them."""
+    likely = combine([known, _identify(sources, known, peers), Observation().adding({FORCE_FLAG: ""})])
+    for name in ("data-dir", "wal-dir", *URL_SETTINGS, *TLS_FILES, *_PEER_TLS_FILES, *OF_THE_PROCESS):
+        value = others.suggest(name, likely, peers)
+        if value is not None and not likely.is_known(name):
+            likely = likely.adding({name: value})
+    return likely
+
+
+def _find_data_like_others(sources: Sources, known: Observation, peers: Sequence[EtcdConfig]) -> Observation:
+    """Return the data directory that the other members suggest, if this host has a member's data there."""
+    likely = _assume_like_others(sources, known, peers)
+    if known.resolve("data-dir") or not _has_wal(sources, likely):
+        return Observation()
+    names = ["data-dir"] if likely.get("data-dir").startswith("/") else ["data-dir", DIRECTORY]
+    return Observation(other_members.ORIGIN).adding({name: likely.get(name) for name in names})
+
+
+def _has_wal(sources: Sources, known: Observation) -> bool:
+    """Return whether the member's WAL directory exists. A failed start without data does not create it."""
+    directory = sources.on_host(known.resolve("data-dir"))
+    wal = sources.on_host(known.resolve("wal-dir")) or default_wal_dir(directory)
+    return bool(directory and sources.inspect("exists", wal))
 
 
 def _list_unknown(sources: Sources, known: Observation) -> list[str]:
     """Return the settings that a run needs and that nothing shows."""
+    return [name for name in _list_needed(sources, known) if not known.is_known(name)]
+
+
+def _list_needed(sources: Sources, known: Observation) -> list[str]:
     paths = ["data-dir", "wal-dir"]
     if "https:" in known.get("listen-client-urls") + known.get("advertise-client-urls"):
         paths += TLS_FILES
     if "https:" in known.get("listen-peer-urls") + known.get(PEER_URLS):
-        paths += [f"peer-{name}" for name in TLS_FILES]
+        paths += _PEER_TLS_FILES
     needed = ["name", *paths, *URL_SETTINGS, FORCE_FLAG]
     if known.is_known("data-dir"):  # Until then, the data cannot show its owner.
         needed.append(USER)
-        if not known.get("data-dir") or any(known.get(name) and not known.resolve(name) for name in paths):
+        if not known.get("data-dir") or any(known.get(name)[:1] not in ("", "/") for name in paths):
             needed.append(DIRECTORY)
     if not sources.launch.image:
         needed.append(PROGRAM)
-    return [name for name in needed if not known.is_known(name)]
+    return needed
 
 
 def _read_data(sources: Sources, known: Observation) -> Observation:
@@ -297,7 +345,7 @@ def _read_identity(remote: Remote, wal: str, snap: str) -> dict[str, str]:
 
 
 def _borrow(sources: Sources, known: Observation, peers: Sequence[EtcdConfig], *, has_definition: bool) -> Observation:
-    """Return the values of the other members for which this host has evidence."""
+    """Return the values of the other members for which a host with data has evidence."""
     text = "\n".join(sources.read.texts.values())
     if sources.container:
         text = "\n".join([text, *sources.container.created.words, *sources.container.created.environment])
@@ -307,35 +355,17 @@ def _borrow(sources: Sources, known: Observation, peers: Sequence[EtcdConfig], *
         if value is None or name in ("name", DIRECTORY):
             continue
         if not value:
-            has_evidence = has_definition and known.is_known("data-dir") and not others.is_mentioned(name, text)
+            has_evidence = has_definition and not others.is_mentioned(name, text)
         elif name in URL_SETTINGS:
-            has_evidence = others.is_named(value, text) or others.has_same_urls(known, peers)
-            has_evidence |= others.fits(value, known.settings.get(name))
+            has_evidence = others.has_same_urls(known, peers)
         elif name == USER:
             sources.ask([("show_account", value)])
             has_evidence = bool(sources.answer("account", value) or sources.container)
-        elif name == "data-dir":  # A package leaves an empty directory, whether or not etcd uses it.
-            has_evidence = others.is_named(value, text) or bool(
-                sources.inspect("exists", sources.on_host(f"{value}/member"))
-            )
         else:
             has_evidence = bool(sources.inspect("exists", sources.on_host(value)))
         if has_evidence:
             values[name] = value
     return Observation(other_members.ORIGIN).adding(values)
-
-
-def _ask_for(host: str, suggestions: Mapping[str, str | None], reason: str) -> Problem:
-    summary = f"Requorum cannot determine etcd's {', '.join(suggestions)}. {reason}"
-    lines = [
-        'Look up how etcd is started on this host, and add this to its entry in etcd.hosts. Write "" for what is not set.'
-    ]
-    lines.append("  settings:")
-    for name, suggestion in suggestions.items():
-        hint = f"  # the other members suggest {json.dumps(suggestion)}" if suggestion else ""
-        lines.append(f"    {name}: VALUE{hint}")
-    lines.append("For `init`, add `--on HOST --setting NAME=VALUE`.")
-    return Problem("settings-unknown", host, summary, "\n".join(lines))
 
 
 def _list_log_outputs(sources: Sources, known: Observation) -> list[str]:

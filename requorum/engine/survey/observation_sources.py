@@ -19,18 +19,21 @@ from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.values import default_data_dir
-from requorum.facts.containers.docker import Container
+from requorum.facts.containers.docker import Container, is_container_group
 from requorum.facts.deployment import config_files
 from requorum.facts.deployment import observation_commands as calls
 from requorum.facts.deployment.discovery import SHARED_UNIT, Discovered
 from requorum.facts.deployment.discovery_errors import unreadable_file
 from requorum.facts.deployment.observation_commands import Started, UserCommand
+from requorum.facts.without_member import GUARD
 from requorum.remote import Remote
 from requorum.remote.answers import parse_answer
 from requorum.remote.recording import filtered, omitted
 
 LAST_START = "etcd's last start"
 """The place of a setting from the process or the log. Which of the two shows it changes while etcd keeps crashing."""
+_TRIAL_PID = -1
+"""Stands for the process of a trial start, which has ended."""
 _SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 _LIBRARIES = ("/lib/lsb/init-functions", "/etc/init.d/functions", "/etc/rc.d/init.d/functions")
 """Init scripts source these. They set nothing of etcd's, and are too intricate to follow."""
@@ -96,7 +99,7 @@ class Sources:
 
     def prefetch(self, commands: Sequence[Started]) -> None:
         questions: list[tuple[str, ...]] = [("show_process", str(pid)) for pid in self.found.processes]
-        questions.append(("show_modified", RECORD))
+        questions += [("show_process", str(_TRIAL_PID), f"{GUARD}/process"), ("show_modified", RECORD)]
         if not self.container:
             lines = " ".join([self.launcher.start, *(started.line for started in commands)])
             questions += [("show_text", path, "3") for path in (*calls.find_paths(lines), *self.launcher.files)]
@@ -109,16 +112,31 @@ class Sources:
         processes = {}
         for pid, group in self.found.processes.items():
             is_own = self.container.id in group if self.container else self.answer("on-host", pid)
-            arguments = self.answer("arguments", pid).split("\1")[:-1]
             is_confined = not self.launch.image and pid in self.found.confined
-            if (is_own or is_confined) and arguments:
-                environment = dict(pair.partition("=")[::2] for pair in self.answer("environment", pid).split("\1"))
-                command = build_command(arguments, environment, self.answer("directory", pid))
-                process = replace(self.read_command(command, LAST_START, pid), origin="etcd's process")
-                process = process.adding({PROGRAM: self.answer("program", pid), USER: self.answer("user", pid)})
-                if is_own or self._has_data_on_host(pid, process):
-                    processes[pid] = process
+            process = self._read_process(pid) if is_own or is_confined else None
+            if process and (is_own or self._has_data_on_host(pid, process)):
+                processes[pid] = process
         return processes
+
+    def read_trial(self) -> dict[int, Observation]:
+        """Return the process that the guard has copied in a trial start, unless it ran in an unknown container."""
+        group = self.answer("cgroup", _TRIAL_PID)
+        if self.container:
+            is_own = self.container.id in group
+        else:
+            is_own = any(map(is_container_group, group.splitlines())) == bool(self.launch.image)
+        process = self._read_process(_TRIAL_PID) if is_own else None
+        return {_TRIAL_PID: process} if process else {}
+
+    def _read_process(self, pid: int) -> Observation | None:
+        arguments = self.answer("arguments", pid).split("\1")[:-1]
+        if not arguments:
+            return None
+        environment = dict(pair.partition("=")[::2] for pair in self.answer("environment", pid).split("\1"))
+        command = build_command(arguments, environment, self.answer("directory", pid))
+        process = self.read_command(command, LAST_START, 0 if pid == _TRIAL_PID else pid)
+        process = replace(process, origin="etcd's process")
+        return process.adding({PROGRAM: self.answer("program", pid), USER: self.answer("user", pid)})
 
     def _has_data_on_host(self, pid: int, process: Observation) -> bool:
         """Return whether a process with another root directory has its data at the same path as the host."""

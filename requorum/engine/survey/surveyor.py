@@ -227,15 +227,17 @@ class Surveyor:
                 return error
 
         attempts = self._readers.each(names, "facts", attempt)
-        incomplete = []
-        for name, result in attempts.items():
-            if isinstance(result, HostFacts) and (project_of(result.conf) or launcher_of(result.conf)):
-                self._peers[name] = result.conf
-            elif isinstance(result, UndiscoveredError | EmptiedHost):
-                incomplete.append(name)
+        self.add_peers(attempts.values())
+        incomplete = [name for name, result in attempts.items() if isinstance(result, UndiscoveredError | EmptiedHost)]
         if self._peers:
             attempts |= self._readers.each(incomplete, "facts", attempt)
         return attempts
+
+    def add_peers(self, hosts: Iterable[Attempt]) -> None:
+        """Keep the settings that can help to discover another host."""
+        for facts in hosts:
+            if isinstance(facts, HostFacts) and (project_of(facts.conf) or launcher_of(facts.conf)):
+                self._peers[facts.name] = facts.conf
 
     def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:
         """Survey one host and go straight on to its data, while the connection to a dead host is still timing out."""
@@ -390,6 +392,8 @@ class Surveyor:
         self, name: str, known: HostFacts | UnreachableHost | None = None
     ) -> HostFacts | UnreachableHost:
         """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
+        if isinstance(known, EmptiedHost):  # The guard keeps it as it is, and another search would delay the recovery.
+            return known
         try:
             return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
         except ReprovisionedError as error:

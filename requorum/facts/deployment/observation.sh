@@ -5,9 +5,9 @@
 
 declare -A seen=()
 
-# Describe process $1. Nothing is printed if it has ended.
+# Describe process $1, from /proc or from a copy $2 of its entry there. Nothing is printed if it has ended.
 show_process() {
-    local process=/proc/$1 arguments environment directory program written user
+    local process=${2:-/proc/$1} arguments environment directory program written user
     arguments=$(tr '\0' '\1' < "$process/cmdline") || return 0
     environment=$(grep -az '^ETCD_' "$process/environ" | tr '\0' '\1')
     user=$(awk '/^Uid:/ {print $3}' "$process/status")
@@ -17,6 +17,7 @@ show_process() {
         program=$written  # The kernel names a process after the link through which it was started.
     fi
     answer "arguments $1" "$arguments"
+    answer "cgroup $1" "$(< "$process/cgroup")"
     answer "environment $1" "$environment"
     answer "directory $1" "${directory% (deleted)}"
     answer "program $1" "${program% (deleted)}"

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Sequence
 
-from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig, Setting
-from requorum.etcd.config.observation import PROGRAM, USER, Observation
+from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
+from requorum.etcd.config.observation import DIRECTORY, PROGRAM, USER, Observation
 from requorum.etcd.config.observed import ObservedSource
 from requorum.etcd.config.other_members import MemberValue, generalize, specialize
 from requorum.etcd.config.traced import UNKNOWN
@@ -43,6 +43,8 @@ def suggest(setting: str, known: Observation, peers: Sequence[EtcdConfig]) -> st
 def _read_peer(setting: str, peer: EtcdConfig) -> MemberValue:
     if setting == USER:
         return MemberValue("", peer.source.user if isinstance(peer.source, ObservedSource) else UNKNOWN)
+    if setting == DIRECTORY:
+        return MemberValue(peer.name, peer.working_directory or UNKNOWN)
     if setting == PROGRAM:
         return MemberValue("", peer.launch.executable if peer.launch else UNKNOWN)
     if setting in URL_SETTINGS:
@@ -54,18 +56,6 @@ def has_same_urls(known: Observation, peers: Sequence[EtcdConfig]) -> bool:
     """Return whether the member advertises the same URLs as the others, apart from its address."""
     advertised = ("advertise-client-urls", PEER_URLS)
     return all(known.get(name) and known.get(name) == suggest(name, known, peers) for name in advertised)
-
-
-def fits(value: str, computed: Setting | None) -> bool:
-    """Return whether URLs are what a script has, apart from the addresses that it computes."""
-    if computed is None:
-        return False
-    return bool(re.fullmatch("[^/,]+".join(map(re.escape, computed.value.split(UNKNOWN))), value))
-
-
-def is_named(value: str, text: str) -> bool:
-    """Return whether a text has a value as a whole word, outside comments."""
-    return bool(re.search(rf"^[^#\n]*(?<![\w./-]){re.escape(value)}/?(?![\w./$-])", text, re.MULTILINE))
 
 
 def is_mentioned(setting: str, text: str) -> bool:

@@ -17,6 +17,7 @@ from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.host import Host
 from requorum.engine.roles import Role
 from requorum.engine.run import Run, new_run
+from requorum.facts.without_member import emptied_hosts
 from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import early_changes
@@ -84,7 +85,7 @@ class HostCluster(ManagedCluster[Run]):
             inspection.record_verdict(self.run)
 
     def diagnose_at_end(self) -> Diagnosis:
-        return Cluster(self.run).diagnose_again()
+        return Cluster(self.run).diagnose_again(afresh=emptied_hosts(self.run.survey))
 
     def measure(self, member: str) -> StoreMeasured | None:
         facts = self.run.reached.get(member)

@@ -10,6 +10,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine import locks, waits
 from requorum.engine.background import Background
 from requorum.engine.backups.fetch import BackgroundFetch
+from requorum.engine.emptied.joiners import add_learned_joiners, find_late_hosts
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_commands
 from requorum.facts.without_member import hosts_without_member
@@ -18,6 +19,7 @@ from requorum.plugin.hosts.fetching import finish_fetching
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import RunHooks
 from requorum.plugin.scheduling import early
+from requorum.plugin.steps.definition import Step
 from requorum.procedures.description import Item
 from requorum.procedures.registry import Procedures
 
@@ -33,6 +35,10 @@ class HostRunHooks(RunHooks):
         run = self._run
         if Procedures(run).leading.must_end_serving and run.has_all_locks and run.inventory.backup.fetch:
             run.resource(BackgroundFetch, BackgroundFetch).start()
+
+    def prepare_step(self, step: Step, host: str) -> str:
+        add_learned_joiners(self._run, step.number)
+        return "The host is left out." if host in find_late_hosts(self._run, step.number, step.on) else ""
 
     def end_steps(self, write: Write) -> None:
         if background := self._run.resources.get(Background):
@@ -64,7 +70,7 @@ class HostRunHooks(RunHooks):
         return survey.describe_wait(self._run, began, now)
 
     def describe_commands(self) -> Sequence[Item]:
-        return describe_commands(self._run.reached.values())
+        return describe_commands(self._run.survey.values())
 
     def describe_client_changes(self) -> Sequence[Item]:
         return self._run.planned_client_changes()

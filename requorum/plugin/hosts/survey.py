@@ -8,7 +8,7 @@ from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import has_restored_data
-from requorum.facts.without_member import HostWithoutMember
+from requorum.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.plugin.output.layout import table
 
 SLOW_HOST_SECONDS = 1.0
@@ -43,7 +43,9 @@ def members_table(run: Run) -> str:
     """Return a table with one row per host of the inventory. A dash stands for a value that was not read."""
     rows = [("host", "reachable", "etcd state", "data", "last index")]
     for name, facts in run.all_hosts.items():
-        if isinstance(facts, HostWithoutMember):
+        if isinstance(facts, EmptiedHost):
+            rows.append((name, "yes", "stopped", "none", "-"))
+        elif isinstance(facts, HostWithoutMember):
             rows.append((name, "yes", "unidentified", "-", "-"))
         elif isinstance(facts, UnreachableHost):
             failure = "error" if facts.is_local else "SSH error"

@@ -34,6 +34,7 @@ from requorum.plugin.cluster import IMPLEMENTATIONS, ManagedCluster, cluster_of
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import flatten, unique
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers, selection
 from requorum.plugin.scheduling.barriers import interrupted_by
 from requorum.plugin.scheduling.concurrent import ConcurrentHosts
@@ -302,6 +303,8 @@ class StepRunner:
         set_current_step(context)
         try:
             self.run.journal.add(StepBegan(context.id, context.host))
+            if reason := hooks_of(self.run).prepare_step(step_of(pyfuncitem), context.host):
+                pytest.skip(reason)
             try:
                 yield
             except StepSkippedError:

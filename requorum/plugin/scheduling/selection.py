@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.text import plural
+from requorum.engine.emptied.joiners import find_late_hosts
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.coverage import missing_quorum, unreadable_hosts
@@ -33,7 +34,9 @@ def targets(run: Run, step: Step) -> list[object]:
         return []
     applies = Procedures(run).leading.selects(step.when)
     if run.mode != "checks":
-        return [*run.hosts(step.on)] if applies and (run.acts or step.on == Role.CONTROL_NODE) else []
+        if not applies or not (run.acts or step.on == Role.CONTROL_NODE):
+            return []
+        return [*run.hosts(step.on), *find_late_hosts(run, step.number, step.on)]
     reason = missing_quorum(run, step.when)
     if not applies and not reason:
         return []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.engine.emptied.joiners import add_learned_joiners
 from requorum.engine.host import Host
 from requorum.facts.host import UnreachableHost
 from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
@@ -19,7 +20,9 @@ HOST_PARAMETER = "requorum_host"
 def requorum_host(request: pytest.FixtureRequest) -> str:
     """The name of the test's host. The test is skipped if the survey did not reach it."""
     name = str(request.param)
-    surveyed = run_of(request.config).all_hosts.get(name)
+    run = run_of(request.config)
+    add_learned_joiners(run)
+    surveyed = run.all_hosts.get(name)
     if isinstance(surveyed, HostWithoutMember):
         skip(f"{name} {NO_MEMBER}: {surveyed.reason}")
     if isinstance(surveyed, UnreachableHost):

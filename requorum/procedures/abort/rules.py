@@ -42,7 +42,7 @@ from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, Restore, id_of, urls_of
 from requorum.facts.restore import started_hosts
-from requorum.facts.without_member import HostWithoutMember, describe_absence
+from requorum.facts.without_member import EmptiedHost, HostWithoutMember, describe_absence
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Evidence, Problem
@@ -183,14 +183,13 @@ def _check_empty_hosts_stopped(reached: Sequence[HostFacts], kept: Sequence[Host
 
 def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inventory) -> list[Problem]:
     """Return the unreachable hosts that do not count as lost. They matter even if no other host has a marker."""
-    return [
-        _uninspected_problem(host) for host in unreachable if host.alive or not inventory.consent.is_lost(host.name)
-    ]
+    unseen = [host for host in unreachable if not isinstance(host, EmptiedHost)]
+    return [_uninspected_problem(host) for host in unseen if host.alive or not inventory.consent.is_lost(host.name)]
 
 
 def _describe_uninspected(host: UnreachableHost) -> str:
     if isinstance(host, HostWithoutMember):
-        return f"{host.name} {describe_absence(host)}."
+        return f"{host.name} {describe_absence(host)}. An abort does not start its launcher."
     return f"{host.name} is unreachable and was not inspected."
 
 

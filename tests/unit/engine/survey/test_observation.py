@@ -115,21 +115,25 @@ def test_neither_a_branch_nor_the_inventory_hides_a_forced_start(etcd, script):
 def test_a_value_of_the_others_needs_evidence_on_this_host(etcd, script, tmp_path):
     peer = look(f"{etcd} {flags('m0', '192.0.2.10', f'{tmp_path}/m0')}").parse({})
     path = script(f"{etcd} {flags(name='$(whoami)', data='$(where)')}")
-    (tmp_path / "m1").mkdir()
+    (tmp_path / "m1/member/snap").mkdir(parents=True)
     problem = refusal(path, peers=[peer])
-    assert "etcd's data-dir." in problem.summary
-    assert f'suggest "{tmp_path}/m1"' in problem.remedy
+    assert "etcd's name, data-dir." in problem.summary
+    assert f"{tmp_path}/m1" in problem.remedy
 
-    (tmp_path / "m1/member").mkdir()
+    (tmp_path / "m1/member/wal").mkdir()
     source = look(path, peers=[peer])
     assert (source.parse({}).name, source.parse({}).data_dir) == ("m1", f"{tmp_path}/m1")
     assert source.origins == f"{path}, the other members"
 
 
-def test_a_computed_address_is_the_one_that_the_others_list(etcd, script):
-    peer = look(f"{etcd} {flags('m0', '192.0.2.10')}").parse({})
-    conf = look(script(f"{etcd} {flags(address='$(hostname -i)')}"), peers=[peer]).parse({})
-    assert (conf.peer_urls, conf.client_urls) == (("http://192.0.2.1:2380",), ("http://192.0.2.1:2379",))
+def test_the_others_only_suggest_the_settings_of_a_host_without_data(etcd, script):
+    peer = look(f"cd /home/kv && {etcd} {flags('m0', '192.0.2.10', 'data')}").parse({})
+    with pytest.raises(DiscoveryError) as error:
+        look(peers=[peer])
+    suggestions = error.value.unknown.suggestions
+    assert suggestions["working-directory"] == "/home/kv"
+    conf = look(peers=[peer], given=suggestions).parse({})
+    assert (conf.name, conf.data_dir, conf.peer_urls) == ("m1", "/home/kv/data", ("http://192.0.2.1:2380",))
 
 
 def test_the_paths_of_a_container_are_read_through_its_volumes(tmp_path):

@@ -1,0 +1,70 @@
+"""Guard a host that cannot be fenced, and let its launcher start etcd once.
+
+Invariant: the start command runs only while the guard does. The guard is a process on the host that kills every etcd
+within milliseconds of its start, whereas even a cluster of one waits for a Raft tick before it elects itself. It ends
+with the run's lock.
+"""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+
+from requorum.bundle import shell_script
+from requorum.changes.base import ScriptChange, quote
+from requorum.etcd.config.observed import START_OUTPUT
+from requorum.facts.without_member import GUARD
+from requorum.remote import lock
+from requorum.remote.script import UNLISTED
+
+
+def _functions() -> str:
+    scripts = shell_script("runtimes/data_only/launcher.sh") + shell_script("changes/guard.sh")
+    return f"{UNLISTED}{lock.IS_RUNNING}guard={GUARD} lock={lock.PATH}\n{scripts}"
+
+
+@dataclass(frozen=True)
+class StartGuard(ScriptChange):
+    def describe(self) -> str:
+        return "start a guard that kills any etcd on this host, until the host is fenced or this run ends"
+
+    def test(self) -> str:
+        return f"{_functions()}is_guarded"
+
+    def act(self) -> str:
+        return "start_guard"
+
+
+@dataclass(frozen=True)
+class EndGuard(ScriptChange):
+    def describe(self) -> str:
+        return "end the guard"
+
+    def test(self) -> str:
+        return f"[ ! -e {GUARD} ]"
+
+    def act(self) -> str:
+        return f"{_functions()}end_guard"
+
+
+@dataclass(frozen=True)
+class TryStart(ScriptChange):
+    """Run the start command, let the guard read and kill etcd's process, and run the stop command."""
+
+    command: str
+    stop_command: str
+    directory: str = ""
+    patience: int = 30
+
+    seconds = 90
+
+    def describe(self) -> str:
+        return f"{self.command}    (the guard reads etcd's settings, and kills it)\n{self.stop_command}"
+
+    def test(self) -> str:
+        return '[ -n "${has_passed-}" ]'
+
+    def act(self) -> str:
+        arguments = shlex.join([self.command, self.stop_command, START_OUTPUT, str(self.patience)])
+        variables = f"etcd_launcher=commands etcd_directory={quote(self.directory)}"
+        return f"{_functions()}{variables}\ntry_start {arguments} || exit 1\nhas_passed=yes"

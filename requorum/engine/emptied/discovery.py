@@ -1,0 +1,78 @@
+"""Decide whether unknown settings have to be asked for. Those of an emptied host do not. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from requorum import bundle
+from requorum.engine.emptied.facts import STEPS_FILE, search_data
+from requorum.engine.survey.discovery import Hints, discover
+from requorum.etcd.config.compose.project import Project
+from requorum.etcd.config.model import EtcdConfig
+from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.facts.deployment.resolve import Deployment
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.without_member import EmptiedHost
+from requorum.inventory.model import Launching
+from requorum.remote import Remote, harmless
+
+_HAS_LASTING_ETCD = f"#: look for an etcd that keeps running{IS_RUNNING}etcd_lives 10"
+
+
+class EmptiedError(DiscoveryError):
+    """The settings of a host without data are unknown. A recovery can go on without them."""
+
+    def __init__(self, question: DiscoveryError, facts: EmptiedHost) -> None:
+        super().__init__(question.problem, is_blank=True, stop_command=question.stop_command)
+        self.unknown = question.unknown
+        self.companions = question.companions
+        self.facts = facts
+
+
+def discover_unless_emptied(
+    name: str,
+    remote: Remote,
+    hints: Hints,
+    projects: Collection[Project],
+    observed: Sequence[EtcdConfig],
+    *,
+    is_lost: bool,
+) -> Deployment:
+    """Return how a host runs its member. Raises DiscoveryError, which may be an EmptiedError, or RemoteError."""
+    try:
+        return discover(name, remote, hints.unit, projects, given=hints.launching, observed=observed)
+    except DiscoveryError as error:
+        question = error
+    unknown = question.unknown
+    if unknown is None or unknown.launcher is None or (is_lost and question.is_blank):
+        raise question
+    # Requorum's guard would kill an etcd that it has not identified, and that may have the only copy of deleted files.
+    if not bundle.has_steps(STEPS_FILE) or remote.run(harmless(_HAS_LASTING_ETCD), seconds=15).exit != 1:
+        raise question
+
+    search = search_data(remote, unknown.data_dir, unknown.wal_dir)
+    if not search.doubt:
+        facts = EmptiedHost(
+            name,
+            question.problem.summary,
+            question.host_remedy,
+            stop_command=unknown.launcher.stop,
+            start_command=unknown.launcher.start,
+            directory=unknown.directory,
+            may_be_restarting=search.has_blank_member,
+        )
+        raise EmptiedError(question, facts)
+
+    suggestions = unknown.suggestions
+    if search.data_dir and "data-dir" in suggestions and not unknown.launcher.engine:
+        # With that directory, the data answers some of the questions.
+        answer = Launching(settings={"data-dir": search.data_dir})
+        try:
+            discover(name, remote, hints.unit, projects, given=hints.launching | answer, observed=observed)
+            suggestions = answer.settings
+        except DiscoveryError as error:
+            if error.unknown:
+                suggestions = {**answer.settings, **error.unknown.suggestions}
+    unknown = replace(unknown, suggestions=suggestions, reason=search.doubt)
+    raise unknown.as_error(name, is_blank=question.is_blank, stop_command=question.stop_command)

@@ -1,0 +1,60 @@
+"""Which hosts count as emptied, and what a run does with them. The hosts are fakes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from requorum.changes.guard import StartGuard
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.engine.emptied import discovery, joiners
+from requorum.engine.emptied.facts import DataSearch
+from requorum.engine.survey.discovery import Hints
+from requorum.etcd.config.observed import Launcher
+from requorum.facts.deployment.discovery_errors import DiscoveryError, UnknownSettings
+from requorum.facts.without_member import EmptiedHost
+from requorum.operations import without_member
+from requorum.plugin.steps.definition import ATTRIBUTE
+from runbook import test_emptied_hosts as steps
+from tests.unit.builders import inventory, leaderless, name, names, peer, survey
+
+EMPTIED = [EmptiedHost(host, "", "", stop_command="stop") for host in names(1, 2)]
+
+
+@pytest.mark.parametrize(
+    ("search", "is_running", "is_emptied"),
+    [
+        (DataSearch(), False, True),
+        (DataSearch(), True, False),
+        (DataSearch(data=("/srv/member",)), False, False),
+        (DataSearch(hidden=("/srv",)), False, False),
+        (DataSearch(is_complete=False), False, False),
+    ],
+)
+def test_a_host_is_emptied_only_without_data_and_without_a_process(monkeypatch, search, is_running, is_emptied):
+    def discover(host, *arguments, **options):
+        raise UnknownSettings({"data-dir": None}, "", Launcher("commands", "", "start", "stop")).as_error(host)
+
+    monkeypatch.setattr(discovery, "discover", discover)
+    monkeypatch.setattr(discovery, "search_data", lambda *arguments: search)
+    remote = SimpleNamespace(run=lambda script, seconds: SimpleNamespace(exit=0 if is_running else 1))
+    with pytest.raises(DiscoveryError) as error:
+        discovery.discover_unless_emptied("etcd-1", remote, Hints(), (), (), is_lost=False)
+    assert isinstance(error.value, discovery.EmptiedError) == is_emptied
+
+
+def test_an_emptied_host_needs_no_flag_unless_something_listens_there():
+    diagnosis = diagnose(inventory(3), survey(leaderless(0), *EMPTIED))
+    assert (diagnosis.verdict, diagnosis.acts, diagnosis.survivor) == (Verdict.LOST, True, name(0))
+    survivor = replace(leaderless(0), listening_peer_urls=(peer(1),))
+    assert not diagnose(inventory(3), survey(survivor, *EMPTIED)).acts
+
+
+def test_the_guard_starts_before_the_stop_command():
+    assert without_member.stop(EMPTIED[0])[0] == StartGuard(name(1))
+
+
+def test_the_library_knows_the_step_that_learns():
+    assert getattr(getattr(steps, joiners._LEARNING_FUNCTION), ATTRIBUTE).number == joiners.LEARNING_STEP
