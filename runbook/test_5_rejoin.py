@@ -6,7 +6,6 @@ from requorum.api import (
     ACTS,
     FROM_SURVIVOR,
     Authority,
-    Change,
     ClientHost,
     Cluster,
     EarlySnapshot,
@@ -16,6 +15,7 @@ from requorum.api import (
     Learner,
     Role,
     action,
+    force_copy_again,
     operations,
     postcondition,
     precondition,
@@ -168,14 +168,7 @@ class Join:
 
     def roll_back(self, executor: Executor) -> str:
         """Remove and fence the member again. If it has cost the cluster its quorum, force the survivor once more."""
-        return roll_back_join(self.etcd, self.cluster, executor, self.force_copy)
-
-    def force_copy(self) -> list[Change]:
-        """Return the changes that force the survivor once more, without a flag."""
-        facts = self.cluster.survivor.read_facts("machine")
-        recovery = self.cluster.recovery
-        staging = operations.bump.stage_forced(facts, recovery, needs_login=self.cluster.run.auth_enabled)
-        return [*staging, *operations.bump.start_on_forced(facts, recovery)]
+        return roll_back_join(self.etcd, self.cluster, executor, lambda: force_copy_again(self.cluster))
 
     @property
     def needs_comparison(self) -> bool:

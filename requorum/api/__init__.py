@@ -225,6 +225,13 @@ def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
     ]
 
 
+def force_copy_again(cluster: Cluster) -> list[Change]:
+    """Return the changes that force the survivor once more, without a flag."""
+    facts = cluster.survivor.read_facts("machine")
+    staging = operations.bump.stage_forced(facts, cluster.recovery, needs_login=cluster.run.auth_enabled)
+    return [*staging, *operations.bump.start_on_forced(facts, cluster.recovery)]
+
+
 def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
     """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
     if error := executor.attempt(operations.backup.remove_partial_copies(facts)):

@@ -1,8 +1,8 @@
 """Guard a host that cannot be fenced, and let its launcher start etcd once.
 
 Invariant: the start command runs only while the guard does. The guard is a process on the host that kills every etcd
-within milliseconds of its start, whereas even a cluster of one waits for a Raft tick before it elects itself. It ends
-with the run's lock.
+within milliseconds of its start, whereas even a cluster of one waits for a Raft tick before it elects itself. Like a
+fence, it outlasts an interrupted run, but a reboot ends it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from requorum.bundle import shell_script
 from requorum.changes.base import ScriptChange, quote
 from requorum.etcd.config.observed import START_OUTPUT
+from requorum.facts import marker
 from requorum.facts.without_member import GUARD
 from requorum.remote import lock
 from requorum.remote.script import UNLISTED
@@ -20,13 +21,14 @@ from requorum.remote.script import UNLISTED
 
 def _functions() -> str:
     scripts = shell_script("runtimes/data_only/launcher.sh") + shell_script("changes/guard.sh")
-    return f"{UNLISTED}{lock.IS_RUNNING}guard={GUARD} lock={lock.PATH}\n{scripts}"
+    variables = f"guard={GUARD} lock={lock.PATH} marker={marker.PATH} etcd_launcher=commands"
+    return f"{UNLISTED}{lock.IS_RUNNING}{variables}\n{scripts}"
 
 
 @dataclass(frozen=True)
 class StartGuard(ScriptChange):
     def describe(self) -> str:
-        return "start a guard that kills any etcd on this host, until the host is fenced or this run ends"
+        return "start a guard that kills any etcd on this host, until the host is fenced or reboots"
 
     def test(self) -> str:
         return f"{_functions()}is_guarded"
@@ -66,5 +68,5 @@ class TryStart(ScriptChange):
 
     def act(self) -> str:
         arguments = shlex.join([self.command, self.stop_command, START_OUTPUT, str(self.patience)])
-        variables = f"etcd_launcher=commands etcd_directory={quote(self.directory)}"
+        variables = f"etcd_directory={quote(self.directory)}"
         return f"{_functions()}{variables}\ntry_start {arguments} || exit 1\nhas_passed=yes"

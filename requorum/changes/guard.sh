@@ -1,11 +1,11 @@
-# shellcheck shell=bash disable=SC2154  # guard.py sets `guard` and `lock`.
+# shellcheck shell=bash disable=SC2154  # guard.py sets `guard`, `lock` and `marker`.
 # Keep etcd from running on a host whose data directory is unknown, and read the settings of one start.
 #
 # It needs `detach` and `run_start_command` from launcher.sh, and `is_running` from the host lock.
 
 is_member_process() {  # An init script may be named etcd too, and a script may ask etcd for its version.
     local program first
-    program=$(readlink "$1/exe") && [[ ${program##*/} == *etcd* ]] || return 1
+    program=$(readlink "$1/exe") && [[ ${program##*/} == *etcd* && ${program##*/} != etcdctl* ]] || return 1
     { IFS= read -rd '' first || return 1; IFS= read -rd '' first; } < "$1/cmdline"
     [[ ! $first =~ ^(--?version|--?help|-h|gateway|grpc-proxy)$ ]]
 }
@@ -22,11 +22,20 @@ note_process() {
     echo "$BASHPID ${fields[19]}" > "$1"
 }
 
-is_guard_needed() {  # A trial goes on to its end, even if its run is killed.
+is_guard_needed() {  # A run writes its marker only once it has identified the member, which it then fences.
+    [[ -e $guard/guard && ! $marker -nt $guard/guard ]]
+}
+
+is_run_alive() {
     local pid started
-    [ -e "$guard/guard" ] || return 1
     ! is_noted_alive "$guard/trial" || return 0
     read -r _ pid started _ < "$lock" && is_running "$pid" "$started"
+}
+
+changes_members() {  # A voter that a start script adds to a cluster of one would cost its quorum.
+    local word words=''
+    while IFS= read -rd '' word; do words+="$word "; done < "$1/cmdline"
+    [[ $words =~ ' member '(add|remove)' ' ]]
 }
 
 kill_member_process() {  # During a trial, the first one leaves a copy of its entry in /proc.
@@ -40,13 +49,21 @@ kill_member_process() {  # During a trial, the first one leaves a copy of its en
 }
 
 run_guard() {
-    local file
+    local file process
+    renice -n -20 -p $$
     note_process "$guard/guard"
     while is_guard_needed; do
         # shellcheck disable=SC2013  # The paths have no spaces.
-        for file in $(grep -lsxE 'etcd[-_]?v?[0-9.]*' /proc/[0-9]*/comm); do
-            ! is_member_process "${file%/comm}" || kill_member_process "${file%/comm}"
+        for file in $(grep -lsxE 'etcdctl|etcd[-_]?v?[0-9.]*' /proc/[0-9]*/comm); do
+            process=${file%/comm}
+            if changes_members "$process"; then
+                kill -KILL "${process#/proc/}"
+            elif is_member_process "$process"; then
+                kill_member_process "$process"
+                logger -t requorum "etcd was killed because it has no data. To allow it, remove $guard/guard." &
+            fi
         done
+        [ ! -d "$guard/process" ] || is_run_alive || rm -rf "$guard/process"  # The operator may edit the settings.
         [ -d "$guard/copy" ] || sleep 0.02
     done
     rm -rf "$guard"
@@ -60,7 +77,7 @@ start_guard() {
     local end=$((SECONDS + 10))
     ! is_guarded || return 0
     rm -rf "$guard" && mkdir -m 700 "$guard" || return 1
-    detach "$(declare -p guard lock; declare -f); run_guard" nice -n -20 > /dev/null 2>&1
+    run_start_command "$(declare -p guard lock marker; declare -f); run_guard" /dev/null
     until is_guarded; do
         ((SECONDS < end)) || return 1
         sleep 0.01

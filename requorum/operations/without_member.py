@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.changes import Change
-from requorum.changes.guard import StartGuard
+from requorum.changes.guard import EndGuard, StartGuard
 from requorum.changes.without_member import RunStopCommand
 from requorum.facts.without_member import EmptiedHost, HostWithoutMember
 
@@ -13,3 +13,7 @@ def stop(host: HostWithoutMember) -> list[Change]:
     if isinstance(host, EmptiedHost):
         return [StartGuard(host.name), RunStopCommand(host.name, host.stop_command)]
     return [RunStopCommand(host.name, host.stop_command)] if host.stop_command else []
+
+
+def end_guard(host: HostWithoutMember) -> list[Change]:
+    return [EndGuard(host.name)]

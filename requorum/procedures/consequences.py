@@ -122,13 +122,13 @@ def without_member(run: Run) -> Iterator[Item]:
     yield from about(
         emptied,
         "Guard",
-        f"Such a host {EMPTIED}. Requorum will run its stop command, and kill any etcd that starts there during this run. "
-        "An abort does not start it again.",
+        f"Such a host {EMPTIED}. Requorum will run its stop command, and kill any etcd that starts there. "
+        "An abort ends that guard, but does not start the launcher.",
     )
     yield from about(
         find_hosts_to_learn(run),
         "Rejoin",
-        "Once the cluster accepts writes, a trial start will show the settings. The host will then be fenced, and join.",
+        "Once the cluster accepts writes, a trial start will show the settings. The host will then join if it can.",
     )
     yield from about(
         [name for name in hosts_without_member(run.survey) if name not in emptied],

@@ -19,7 +19,7 @@ from requorum.remote import RemoteError
 
 
 class TrialStart:
-    """Takes an emptied host from unknown settings to a fenced joiner. Whatever fails only leaves that host out."""
+    """Takes an emptied host from unknown settings to a fenced joiner. A change that fails leaves that host out."""
 
     def __init__(self, run: Run, name: str) -> None:
         host = run.survey[name]
@@ -46,7 +46,9 @@ class TrialStart:
         """Save the settings, replace the guard by a fence, and find out whether the host can join."""
         if self._facts is None:
             return
-        executor.apply([*fence.fence_host(self._facts), EndGuard(self._host.name)])
+        if error := executor.attempt([*fence.fence_host(self._facts), EndGuard(self._host.name)]):
+            self.obstacles.append(f"It could not be fenced: {error}")
+            return
         executor.attempt(image_tools.extract_tools(self._facts))  # Without them, the version is an obstacle.
         self._facts = self._run.surveyor.again(self._facts, "unit", "process", "versions")
         self.obstacles += self._find_obstacles(self._facts)

@@ -11,7 +11,7 @@ pytestmark = pytest.mark.always
 
 SETUP = """set -e
 ip link set lo up
-for directory in /run /var/log; do mount -t tmpfs none $directory; done
+for directory in /run /var/log /var/lib; do mount -t tmpfs none $directory; done
 mkdir /run/lock
 sleep 100 & holder=$!
 echo "token $holder $(cut -d ' ' -f 22 /proc/$holder/stat)" > /run/lock/requorum.lock
@@ -50,13 +50,16 @@ await "grep -q 'became leader' /var/log/requorum-start.log"
     )
 
 
-def test_the_guard_spares_a_script_named_etcd_and_ends_with_the_lock(run):
+def test_the_guard_spares_a_script_named_etcd_and_ends_with_a_marker(run):
     output = run(
         "/run/etcd",
         """printf '#!/bin/sh\\nsleep 0.3\\necho no licence\\nexit 1\\n' | install /dev/stdin /run/etcd
 if bash try 2>&1; then exit 1; fi
-[ -e /run/requorum-guard ]
 kill $holder
+for program in etcd 'etcdctl --command-timeout 20s member add m1 --peer-urls http://127.0.0.1:1'; do
+    timeout 20 $program || [ $? = 137 ]
+done
+install -D /dev/null /var/lib/requorum/recovery.json
 await '[ ! -e /run/requorum-guard ]'
 """,
     )

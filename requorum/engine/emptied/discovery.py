@@ -10,6 +10,7 @@ from requorum.engine.emptied.facts import STEPS_FILE, search_data
 from requorum.engine.survey.discovery import Hints, discover
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.observation import DIRECTORY
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.facts.deployment.resolve import Deployment
 from requorum.facts.machine.process import IS_RUNNING
@@ -17,6 +18,7 @@ from requorum.facts.without_member import EmptiedHost
 from requorum.inventory.model import Launching
 from requorum.remote import Remote, harmless
 
+_OF_THE_DATA_DIR = ("data-dir", DIRECTORY)
 _HAS_LASTING_ETCD = f"#: look for an etcd that keeps running{IS_RUNNING}etcd_lives 10"
 
 
@@ -65,7 +67,10 @@ def discover_unless_emptied(
         raise EmptiedError(question, facts)
 
     suggestions = unknown.suggestions
-    if search.data_dir and "data-dir" in suggestions and not unknown.launcher.engine:
+    is_data_dir_open = "data-dir" in suggestions and suggestions["data-dir"] is None
+    if not search.data and suggestions.get("data-dir"):  # The next search is short, and a trial can show the rest.
+        suggestions = {key: value for key, value in suggestions.items() if key in _OF_THE_DATA_DIR}
+    elif search.data_dir and is_data_dir_open and not (observed or unknown.launcher.engine):
         # With that directory, the data answers some of the questions.
         answer = Launching(settings={"data-dir": search.data_dir})
         try:

@@ -9,7 +9,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.run import Run
 from requorum.engine.survey.questions import advise_completion
 from requorum.facts.host import UnreachableHost
-from requorum.facts.without_member import NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN
@@ -71,6 +71,8 @@ def _describe_emptied(run: Run, hosts: Sequence[EmptiedHost]) -> list[str]:
         f"{short_names(names, run)} {_is_or_are(names)} left out and NOT FENCED, because etcd's settings are unknown.",
         "Keep etcd from starting there, also at boot, because it could bootstrap an empty cluster.",
     ]
+    if run.acts:
+        lines.append(f"A guard kills any etcd there until the host joins or reboots, or you remove {GUARD}/guard.")
     if run.is_restoring:  # A restore makes no trial start.
         return [*lines, "To complete the cluster, run:", f"  {invocation.plain_recovery()}"]
     suggested = {host.name: Launching(settings=host.suggestions) for host in hosts}

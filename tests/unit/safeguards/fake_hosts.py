@@ -338,6 +338,8 @@ class FakeRemote:
                     "executable": is_program,
                 }
                 return {f"owner {path}": "root", **{f"{aspect} {path}": "yes" for aspect in shown if shown[aspect]}}
+            case ["show_process", _, _]:  # No guard has copied a process.
+                return {}
             case ["show_process", pid]:
                 return {
                     f"arguments {pid}": "".join(f"{word}\1" for word in launcher.argv),
