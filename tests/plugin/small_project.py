@@ -103,7 +103,7 @@ if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):
 
 Run.pending_hosts = lambda run: dict(PENDING)
 inspection.examine = fake_survey
-Cluster.diagnose_again = lambda cluster: replace(
+Cluster.diagnose_again = lambda cluster, afresh=(): replace(
     cluster.diagnosis, verdict=Verdict.HEALTHY, members=("a", "b", "c")
 )
 

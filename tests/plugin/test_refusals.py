@@ -50,7 +50,7 @@ def never_connect(remote):
 
 invocation.remember(request.Request(typed=tuple(TYPED.split())))
 inspection.examine, Run.inspect_hosts, Remote._connected = REAL_EXAMINE, read_hosts, never_connect
-Cluster.diagnose_again = lambda cluster: replace(cluster.diagnosis, down=False)
+Cluster.diagnose_again = lambda cluster, afresh=(): replace(cluster.diagnosis, down=False)
 histories.stored_digests = unreadable
 patroni._read_clusters = lambda remote, facts: ()
 Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)

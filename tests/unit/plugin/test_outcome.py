@@ -360,7 +360,8 @@ def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
     surveys = iter([Diagnosis(Verdict.RESTARTABLE, (), settling=True), Diagnosis(Verdict.UNFINISHED, (), down=True),
                   Diagnosis(Verdict.HEALTHY, ())])  # fmt: skip
     monkeypatch.setattr(
-        "requorum.plugin.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=lambda: next(surveys))
+        "requorum.plugin.hosts.cluster.Cluster",
+        lambda run: SimpleNamespace(diagnose_again=lambda afresh: next(surveys)),
     )
     leader = controller.Controller.__new__(controller.Controller)
     leader.run, leader._write = run(tmp_path, Verdict.LOST), lambda text, tone="": None
@@ -373,7 +374,7 @@ def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
 def test_ctrl_c_during_the_final_survey_interrupts_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An unreachable host makes that survey slow. The run must still write its last record."""
 
-    def pressed() -> Diagnosis:
+    def pressed(afresh: object) -> Diagnosis:
         raise KeyboardInterrupt
 
     monkeypatch.setattr("requorum.plugin.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=pressed))
