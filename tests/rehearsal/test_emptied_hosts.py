@@ -108,4 +108,5 @@ def test_a_voter_that_the_start_script_adds_is_rolled_back(lab, writes):
     assert done.exit == 1
     assert "was forced once more and accepts writes" in done.flat
     assert_cluster_complete(lab, writes, [survivor])
+    lab.run(host, "sed -i /client/d /etc/sv/kv/run")
     recover(lab, writes, verdict="unfinished")
