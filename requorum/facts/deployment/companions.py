@@ -10,7 +10,7 @@ from requorum.etcd.config.observed import Launcher
 from requorum.etcd.config.shell import SHELLS
 from requorum.facts.containers.docker import DOCKER, Container, is_container_group
 from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.runtime import KUBELET
+from requorum.facts.deployment.runtime import KUBELET, NODE_UNITS
 
 _AUXILIARY = re.compile(
     r"etcd(ctl|utl|[-_]?v?[\d.]*)"
@@ -36,7 +36,7 @@ def find_for_launcher(found: Discovered, launcher: Launcher, container: Containe
 def find_for_definition(found: Discovered, unit: str, launch: Launch | None) -> tuple[str, ...]:
     """Return the names of the other programs in etcd's unit, Compose service or static pod."""
     groups = set()
-    if unit not in (DOCKER, KUBELET):
+    if unit not in (DOCKER, KUBELET, *NODE_UNITS):  # these keep running when etcd is stopped
         groups = _find_unit_groups(found, unit)
     named = [container for container in found.containers if launch and container.name == launch.container]
     if named:

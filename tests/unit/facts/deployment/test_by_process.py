@@ -11,6 +11,7 @@ import pytest
 from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.observed import RECORD
 from requorum.etcd.config.start_journal import find_last_start
+from requorum.facts.deployment.companions import find_for_definition
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.facts.deployment.supervisord import _quote_for_shell
 from requorum.facts.without_member import HostWithoutMember
@@ -131,6 +132,13 @@ def test_a_plain_units_programs_take_no_round_trip(host, mode, names):
     host.process(11, "/system.slice/etcd.service", name="confd")
     assert discover("h", host).companions == names
     assert host.round_trips == 1
+
+
+@pytest.mark.parametrize("node_unit", ["origin-node.service", "atomic-openshift-node.service", "kubelet.service"])
+def test_the_node_service_does_not_stop_with_a_static_pod(node_unit):
+    kubelet = SimpleNamespace(name="hyperkube", executable="hyperkube", group=f"/system.slice/{node_unit}")
+    found = SimpleNamespace(programs=[kubelet], candidates=[], containers=[], processes={}, is_run_by_platform=True)
+    assert find_for_definition(found, node_unit, None) == ()
 
 
 def test_a_chroot_with_other_data_than_the_hosts_is_refused(host):
