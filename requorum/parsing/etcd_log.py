@@ -10,6 +10,8 @@ _FIELD = re.compile(r'"(msg|error|path|dir|data-dir)":\s*"((?:[^"\\]|\\.)*)')
 """A record is not parsed as a whole, because redaction or a length limit may have cut off its end."""
 _TEXT_RECORD = re.compile(r"\d{4}-\d\d-\d\d [\d:.]+ [A-Z] \| (?:[\w/]+: )?(.+)")
 """The default format before etcd 3.5."""
+_UNKNOWN_VARIABLE = "unrecognized environment variable"
+"""From 3.6 on, etcdctl always warns about ETCDCTL_API, which older ones need. Above an error, that looks like its cause."""
 
 
 def readable_log(text: str) -> str:
@@ -20,6 +22,8 @@ def readable_log(text: str) -> str:
         if not message or message not in seen:
             lines.append(message or line)
             seen.add(message)
+    if len(lines) > 1 and lines[0] == _UNKNOWN_VARIABLE:
+        del lines[0]
     return "\n".join(lines)
 
 
