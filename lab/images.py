@@ -79,7 +79,8 @@ def make(root: Path, topology: str) -> None:
     elif topology in WITH_ENGINE:
         _make_archive(root, ARCHIVE, programs, "--transform=s,usr/bin/,usr/local/bin/,")
         _make_archive(root, IDLE_ARCHIVE, ["/usr/bin/sleep"])
-        (root / LAB_ETCDCTL).parent.mkdir(parents=True)
+        (root / LAB_ETCDCTL).parent.mkdir(parents=True, exist_ok=True)
+        (root / LAB_ETCDCTL).unlink(missing_ok=True)
         (root / LAB_ETCDCTL).hardlink_to(root / ETCDCTL)
     else:
         _make_trees(root)
@@ -89,6 +90,7 @@ def _make_archive(root: Path, archive: str, programs: list[str], *options: str) 
     """Pack programs and their libraries. An image is kept small, because every saved state has a copy for each host."""
     libraries = run(["chroot", str(root), "ldd", *programs], check=False).stdout  # it fails for a static program
     paths = sorted({*programs, *re.findall(r"(/\S+) \(0x", libraries)})
+    (root / archive).unlink(missing_ok=True)  # it may be a hard link into another root file system
     pack = ["tar", "--create", "--dereference", "--hard-dereference", f"--file=/{archive}", *options, *paths]
     run(["chroot", str(root), *pack], timeout=120)
 

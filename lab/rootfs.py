@@ -9,7 +9,7 @@ from pathlib import Path
 from lab import copies, docker, images, mounts, state
 from lab.errors import LabError
 from lab.shell import run
-from lab.spec import ALL_PROGRAMS
+from lab.spec import ALL_PROGRAMS, WITH_ENGINE
 
 # The packages of an etcd host. Python is left out on purpose: the runbook must work without it.
 PACKAGES = (
@@ -161,7 +161,8 @@ def build(
             return path
         part = path.with_name(path.name + ".part")
         shutil.rmtree(part, ignore_errors=True)
-        if _programs_in(etcd) and not has_images:  # only those programs differ from the system with Debian's etcd
+        if _programs_in(etcd) and (topology in WITH_ENGINE or not has_images):
+            # Only those programs and their image differ from the system with Debian's etcd.
             copies.linked(build(release, topology, flannel, extra=extra), part)
         else:
             _install_debian(part, release, packages(topology, flannel, release) + extra, lock)
