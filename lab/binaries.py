@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
 from lab import requirements, state
+from lab.client import Client
 from lab.errors import LabError
 from lab.shell import run
 from lab.spec import ALL_PROGRAMS, FETCHED_VERSIONS
@@ -51,6 +53,16 @@ def conda_program(package: str, name: str) -> Path:
 def version_in(programs: str | Path) -> str:
     """Return the version of the etcd in a directory, such as `3.2.21`."""
     return run([f"{programs}/etcd", "--version"]).stdout.split()[2]
+
+
+def verify_members(etcd: str, clients: Iterable[Client]) -> None:
+    """Raise LabError unless each client's member runs the version that `Spec.etcd` selects. Close the clients."""
+    expected = version_in(directory(etcd))
+    for client in clients:
+        with closing(client):
+            running = client.version()
+        if running != expected:
+            raise LabError(f"the member at {client.address} runs etcd {running}, not {expected}")
 
 
 def _keep(wanted: str, source: Path, target: Path) -> Path:

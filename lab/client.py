@@ -151,6 +151,10 @@ class Client:
         """Return whether the member believes that there is a leader."""
         return int(str(self._post("/maintenance/status", {}).get("leader", 0))) != 0
 
+    def version(self) -> str:
+        """Return the version of the member's program, which needs no login."""
+        return str(json.loads(self._request("GET", "/version")[1])["etcdserver"])
+
     def metrics(self) -> list[str]:
         """Return the lines of the member's metrics, which need no login."""
         return self._request("GET", "/metrics")[1].decode(errors="replace").splitlines()

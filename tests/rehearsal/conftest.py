@@ -21,7 +21,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, LabError, Spec, requirements, state
+from lab import Lab, LabError, Spec, binaries, requirements, state
 
 # Make failed assertions in these helpers show the values that differ.
 pytest.register_assert_rewrite("tests.rehearsal.runbook_runs", "tests.rehearsal.hazards", "tests.rehearsal.restores")
@@ -118,12 +118,15 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
             return _built[shape]
         name = f"test-{os.getpid()}-{len(_built)}"
         try:
-            _built[shape] = Lab.up(replace(shape, name=name), packages=packages)
+            lab = Lab.up(replace(shape, name=name), packages=packages)
+            if shape.has_own_etcd:
+                binaries.verify_members(shape.etcd, map(lab.client, lab.hosts))
         except LabError:
             if name in state.all_names():  # its hosts would keep running after the session
                 Lab.attach(name).down()
             raise
-        return _built[shape]
+        _built[shape] = lab
+        return lab
 
     return get_lab
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import pytest
 from _pytest.mark.expression import Expression
 
-from tests import tiers
+from tests import own_etcd, tiers
 from tests.releases import PROJECT, RELEASES
 
 COLLECT = """
@@ -117,6 +117,12 @@ def test_every_run_has_the_main_rehearsals(runs: list[list[str]]) -> None:
     for run in runs:
         for subject, rehearsal in ALWAYS_REHEARSED.items():
             assert any(name.startswith(f"tests/rehearsal/{rehearsal}") for name in run), subject
+
+
+def test_the_tests_for_a_users_own_etcd_exist(tests: list[Collected]) -> None:
+    names = {test.name for test in tests}
+    files = {name.partition("::")[0] for name in names}
+    assert {f"tests/{name}" for name in own_etcd.TESTS.values()} - names - files == set()
 
 
 def test_one_command_runs_all_groups(tests: list[Collected], runs: list[list[str]]) -> None:

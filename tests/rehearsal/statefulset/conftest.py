@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
-from lab import Lab, statefulset
+from lab import Lab, binaries, statefulset
 from lab.state import WHOLE
 from lab.statefulset import Etcd, Manifest, Namespace, Options
+from tests.rehearsal.conftest import OWN_ETCD
 
 Deploy = Callable[..., Etcd]
 
@@ -34,7 +35,10 @@ def deploy(request: pytest.FixtureRequest) -> Iterator[Deploy]:
                 cleanup.callback(_boot_workers, lab)
             namespace = Namespace.create(lab, f"test-{os.urandom(4).hex()}")
             cleanup.callback(namespace.delete)
-            return statefulset.deploy(namespace, options, edit)
+            etcd = statefulset.deploy(namespace, options, edit)
+            if OWN_ETCD:
+                binaries.verify_members(OWN_ETCD, map(etcd.client, etcd.members))
+            return etcd
 
         yield deploy_one
 
