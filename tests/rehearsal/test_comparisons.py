@@ -7,6 +7,7 @@ import random
 import pytest
 
 from requorum.audit.journal.records import CommandRan
+from requorum.changes.backup import KEYS_HASH
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.killed_runs import entries
 from tests.rehearsal.restores import put
@@ -27,7 +28,10 @@ def test_hashes_are_enough(labs: Labs, release: str) -> None:
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     commands = [entry.record for entry in entries(done) if isinstance(entry.record, CommandRan)]
     ran = [one for one in commands if one.step.startswith("test_compare_with_backup[")]
-    assert [one.exit for one in ran if "hash_copy" in one.command] == [0], ran
+    # A sandbox is needed only if no usable hash was saved with the backup.
+    has_saved_hash = any(KEYS_HASH in one.command and "HashKV" in one.stdout for one in ran)
+    sandbox_exits = [one.exit for one in ran if "hash_copy" in one.command]
+    assert sandbox_exits == [0] or (has_saved_hash and not sandbox_exits), ran
     assert [one for one in ran if "hashkv" in one.command and one.exit == 0], ran
     assert not [one for one in ran if "next_page" in one.command], "the keys were listed"
     assert "not fully compared" not in done.flat
