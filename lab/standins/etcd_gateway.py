@@ -28,15 +28,17 @@ class EtcdError(Exception):
 class Etcd:
     """A thread-safe client for the cluster listed in one master-config.yaml."""
 
-    def __init__(self, config: Path) -> None:
-        """Read the configuration once, as the real process does at startup."""
+    def __init__(self, config: Path, *, ignore_arguments: bool = False) -> None:
+        """Read the configuration once, as the real process does at startup. `ignore_arguments` ignores etcd-servers."""
         import yaml  # needed only on the lab's hosts
 
         self.settings: dict[str, Any] = yaml.safe_load(config.read_text(encoding="utf-8"))
         info = self.settings["etcdClientInfo"]
         arguments = (self.settings.get("kubernetesMasterConfig") or {}).get("apiServerArguments") or {}
         explicit = [url for value in arguments.get("etcd-servers") or () for url in value.split(",")]
-        self.urls: list[str] = explicit or list(info["urls"])
+        self.urls: list[str] = list(info["urls"])
+        if explicit and not ignore_arguments:
+            self.urls = explicit
         self._gateway = GATEWAYS[0]
         self._tls = ssl.create_default_context(cafile=str(config.parent / info["ca"]))
         self._tls.load_cert_chain(str(config.parent / info["certFile"]), str(config.parent / info["keyFile"]))
@@ -46,6 +48,23 @@ class Etcd:
         return http.client.HTTPSConnection(
             place.hostname or "", place.port or 2379, timeout=max(0.1, seconds), context=self._tls
         )
+
+    def dial(self, seconds: float) -> None:
+        """Wait until any member accepts a connection, with or without quorum. Raises EtcdError."""
+        end = time.monotonic() + seconds
+        while True:
+            for url in self.urls:
+                connection = self._connection(url, 3)
+                try:
+                    connection.connect()
+                    return
+                except OSError as error:
+                    if time.monotonic() >= end:
+                        reason = str(error.strerror or error).lower()
+                        raise EtcdError(f"dial tcp {urlsplit(url).netloc}: connect: {reason}") from None
+                finally:
+                    connection.close()
+            time.sleep(0.2)
 
     def post(self, path: str, body: dict[str, Any], seconds: float = 10) -> dict[str, Any]:
         """Send a request, trying the URLs in order until the timeout. Raises EtcdError."""

@@ -1,20 +1,26 @@
 """A fake master API server (`openshift start master api`): ConfigMaps, pods, /healthz, lists and watches.
 
 It reproduces this behaviour of OpenShift 3.11 (Kubernetes 1.11):
-- at startup it needs a linearizable read from etcd within 30 s, or it logs `could not reach etcd(v3)` and exits;
+- at startup it needs a member in etcdClientInfo.urls, even if etcd-servers is set. It exits with 255 if none accepts a
+  connection within 30 s. If one does but has no quorum, it keeps trying to read, and does not listen meanwhile;
 - /healthz returns ok even without quorum, and /healthz/ready once the watch cache is filled;
-- /api requires a client certificate from the master's CA. Reads and writes need quorum; without it they return 500
-  `etcdserver: request timed out` after about 10 s;
+- /api requires a client certificate from the master's CA. Reads and writes need quorum; without it a creation fails
+  with 500 `resource quota evaluates timeout` after 10 s, and a read with 504;
 - lists with resourceVersion=0 and all watches are served from a watch cache per resource, which goes stale when etcd's
   revision goes back (watch_cache.py). A watch is a chunked response with one JSON event per line, and ends after
   timeoutSeconds;
 - pods are stored as their nodes report them. An exec request reads the pod from etcd and is forwarded to its node.
+
+The real server differs in three ways: a read without quorum fails only after 60 s, /healthz fails while no member
+responds at all, and by default it caches pods but not ConfigMaps.
 """
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
+import os
 import signal
 import ssl
 import sys
@@ -28,7 +34,8 @@ sys.path.insert(0, str(Path(__file__).parent))
 from etcd_gateway import Etcd, EtcdError, decode  # type: ignore[import-not-found]
 from watch_cache import Cache, ExpiredError, entry  # type: ignore[import-not-found]
 
-START_SECONDS = 30
+DIAL_SECONDS = 30
+START_READS = 102
 KINDS = {"configmaps": "ConfigMap", "pods": "Pod"}
 NODE_PORT = 10250
 WATCH_SECONDS = 1800
@@ -84,8 +91,11 @@ class Api(BaseHTTPRequestHandler):
             return self._status(403, "Forbidden", 'User "system:anonymous" cannot access the API')
         try:
             handler()
-        except EtcdError as error:
-            self._status(500, "", str(error))
+        except EtcdError:
+            if handler == self._create:
+                self._status(500, "InternalError", "Internal error occurred: resource quota evaluates timeout")
+            else:
+                self._status(504, "Timeout", "Timeout: request did not complete within 1m0s")
         return None
 
     def _parse_path(self, path: str) -> tuple[str, str, str] | None:
@@ -273,17 +283,28 @@ class Server(ThreadingHTTPServer):
         """Ignore clients that disconnect."""
 
 
+def wait_for_quorum(etcd: Etcd) -> None:
+    """Wait until etcd serves a linearizable read. Raises EtcdError."""
+    etcd.dial(DIAL_SECONDS)
+    for _ in range(START_READS):
+        with contextlib.suppress(EtcdError):
+            etcd.get("/")
+            return
+    raise EtcdError("could not reach etcd(v3): etcdserver: request timed out")
+
+
 def main(words: list[str]) -> int:
     """Serve forever. Return 255 if etcd cannot be read at startup."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 has no default signal handlers
+    if os.getpid() == 1:  # which has no default signal handlers
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # like the real one
     config = Path(next(word for word in words if word.startswith("--config=")).partition("=")[2])
     etcd = Etcd(config)
     storage = etcd.settings.get("etcdStorageConfig") or {}
     prefix = "/" + (storage.get("kubernetesStoragePrefix") or "kubernetes.io").strip("/")
     try:
-        etcd.get(f"{prefix}/health", START_SECONDS)
+        wait_for_quorum(Etcd(config, ignore_arguments=True))
     except EtcdError as error:
-        print(f"F1125 start_api.go:68] could not reach etcd(v3): {error}", file=sys.stderr)
+        print(f"F1125 start_api.go:68] {error}", file=sys.stderr)
         return 255
     Api.etcd, Api.prefix = etcd, prefix
     Api.caches = {kind: Cache(etcd, f"{prefix}/{kind}/") for kind in KINDS}

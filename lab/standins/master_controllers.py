@@ -2,6 +2,9 @@
 
 As in OpenShift 3.11, /healthz is served over TLS and returns ok on non-leaders too. The leader renews a lock called
 openshift-master-controllers in etcd. Another master takes it over after 15 s without a renewal.
+
+The real controllers differ in two ways: they renew the lock through the API server, and a leader that cannot renew it
+exits with `leaderelection lost`.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from master_api import Server, server_context  # type: ignore[import-not-found]
 
 PORT = 8444
 LEASE_SECONDS, RENEW_SECONDS = 15, 5
+LEADER = "control-plane.alpha.kubernetes.io/leader"
 LOCK = "/kubernetes.io/configmaps/kube-system/openshift-master-controllers"
 
 
@@ -41,21 +45,29 @@ class Health(BaseHTTPRequestHandler):
         self.wfile.write(text)
 
 
+def holder_of(lock: str) -> str:
+    """Return the leader that the lock's ConfigMap names."""
+    lease = json.loads(lock)["metadata"]["annotations"][LEADER]
+    return str(json.loads(lease)["holderIdentity"])
+
+
 def lead(etcd: Etcd, name: str) -> None:
     """Acquire the lock when it is free or expired, and keep renewing it."""
     seen: tuple[int, float] = (0, time.monotonic())
     while True:
         try:
             kv = etcd.get(LOCK)
-            holder = json.loads(decode(kv["value"]))["metadata"]["annotations"]["holder"] if kv else ""
+            holder = holder_of(decode(kv["value"])) if kv else ""
             revision = int(kv["mod_revision"]) if kv else 0
             if revision != seen[0]:
                 seen = (revision, time.monotonic())
             if holder in ("", name) or time.monotonic() - seen[1] > LEASE_SECONDS:
+                now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+                lease = {"holderIdentity": name, "leaseDurationSeconds": LEASE_SECONDS, "renewTime": now}
                 metadata = {
                     "name": "openshift-master-controllers",
                     "namespace": "kube-system",
-                    "annotations": {"holder": name, "renewed": f"{time.time():.0f}"},
+                    "annotations": {LEADER: json.dumps(lease)},
                 }
                 etcd.put_if(LOCK, json.dumps({"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata}), revision)
         except EtcdError as error:

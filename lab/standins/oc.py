@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """A fake `oc`, covering what the master steps and the OpenShift 3.11 guide need: ConfigMaps, pods and `get --raw`.
 
-    oc [--config=FILE] [--server=URL] [--request-timeout=15s] create -f -
+    oc [--config=FILE | --kubeconfig=FILE] [--server=URL] [--request-timeout=15s] create -f -
     oc … get configmap NAME -n NS -o jsonpath={.data.KEY}
     oc … delete configmap NAME -n NS
     oc … get --raw PATH
@@ -10,7 +10,7 @@
     oc … exec -n NS POD [-c CONTAINER] [--] COMMAND…
 
 Like the real program, it prints errors on stderr in oc's wording and exits with 1. It needs the client certificate
-from the kubeconfig (--config, $KUBECONFIG or ~/.kube/config), and verifies the server against its CA. `exec` returns the
+from the kubeconfig (a flag, $KUBECONFIG or ~/.kube/config), and verifies the server against its CA. `exec` returns the
 command's exit code, and needs the API server, etcd quorum and the pod's node service.
 """
 
@@ -42,7 +42,7 @@ class RefusedError(Exception):
 
 def kubeconfig_of(options: dict[str, str]) -> Path:
     """Return the path of the kubeconfig."""
-    named = options.get("config") or os.environ.get("KUBECONFIG")
+    named = options.get("config") or options.get("kubeconfig") or os.environ.get("KUBECONFIG")
     return Path(named) if named else Path.home() / ".kube/config"
 
 
@@ -109,13 +109,17 @@ def _format_error(text: str) -> str:
         status = json.loads(text)
     except ValueError:
         return f"Error from server (InternalError): {text}"
+    if status.get("reason") == "Timeout":
+        status["message"] = (
+            "the server was unable to return a response in the time allotted, but may still be processing the request"
+        )
     reason = f" ({status['reason']})" if status.get("reason") else ""
     return f"Error from server{reason}: {status.get('message')}"
 
 
 SHORT = {"n": "namespace", "o": "output", "f": "filename", "c": "container", "l": "selector", "u": "username"}
 VALUES = {*(f"-{short}" for short in SHORT), *(f"--{name}" for name in SHORT.values())}
-VALUES |= {"--raw", "--config", "--server", "--request-timeout"}
+VALUES |= {"--raw", "--config", "--kubeconfig", "--server", "--request-timeout"}
 
 
 def options_of(words: list[str]) -> tuple[dict[str, str], list[str]]:

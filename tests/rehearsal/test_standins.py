@@ -54,8 +54,10 @@ def post(lab: Lab, host: Host, name: str) -> tuple[str, str, float]:
 def leader_lock(lab: Lab) -> tuple[str, str]:
     """Return the leader of the controllers and when it last renewed its lock; empty strings if there is no leader."""
     result = oc(lab, lab.hosts[0], LEADER)
-    annotations = json.loads(result.stdout)["metadata"]["annotations"] if result.returncode == 0 else {}
-    return annotations.get("holder", ""), annotations.get("renewed", "")
+    if result.returncode != 0:
+        return "", ""
+    lease = json.loads(json.loads(result.stdout)["metadata"]["annotations"]["control-plane.alpha.kubernetes.io/leader"])
+    return lease["holderIdentity"], lease["renewTime"]
 
 
 def cached_names(lab: Lab, host: Host) -> set[str]:
@@ -84,11 +86,12 @@ def test_api_server_without_quorum(colocated: Lab) -> None:
         lab.run(host, "systemctl stop etcd")
     assert oc(lab, first, "get --raw /healthz").stdout == "ok"
     refused = create(lab, first, "two")
-    assert (refused.returncode, refused.stderr) == (1, "Error from server: etcdserver: request timed out\n")
+    timeout = "Internal error occurred: resource quota evaluates timeout"
+    assert (refused.returncode, refused.stderr) == (1, f"Error from server (InternalError): {timeout}\n")
     message, code, seconds = post(lab, first, "two")
-    assert (message, code) == ("etcdserver: request timed out", "500")
+    assert (message, code) == (timeout, "500")
     assert 9 < seconds < 13
-    assert oc(lab, first, "get configmap one").stderr == "Error from server: etcdserver: request timed out\n"
+    assert oc(lab, first, "get configmap one").stderr.startswith("Error from server (Timeout): ")
     assert cached_names(lab, first) == {"one"}
     assert watch_events(lab, first) == [("ADDED", "one")]
 
@@ -96,8 +99,8 @@ def test_api_server_without_quorum(colocated: Lab) -> None:
     down = oc(lab, first, "get --raw /healthz")
     expected = f"The connection to the server {first.name}:8443 was refused - did you specify the right host or port?\n"
     assert (down.returncode, down.stderr) == (1, expected)
-    log = f"journalctl -u {masters.API} -o cat --no-pager"
-    wait.until(lambda: "could not reach etcd(v3)" in lab.run(first, log).stdout, "the API server gives up", 60)
+    waited = lab.run(first, f"sleep 35; systemctl show {masters.API} -p NRestarts -p SubState")
+    assert set(waited.stdout.split()) == {"NRestarts=0", "SubState=running"}
     for host in (second, third):
         lab.run(host, "systemctl start etcd")
     masters.wait_ready(lab)
@@ -212,15 +215,21 @@ def test_watch_cache_goes_stale_when_the_revision_goes_back(colocated: Lab) -> N
 
 
 @pytest.mark.full
-def test_etcd_servers_argument_takes_precedence(colocated: Lab) -> None:
+def test_api_server_needs_etcd_client_info_despite_etcd_servers(colocated: Lab) -> None:
     lab, host = colocated, colocated.hosts[0]
     masters.edit_config(
         lab,
         host,
-        "c['etcdClientInfo']['urls'] = ['https://gone.example.com:2379']\n"
+        "c['etcdClientInfo']['urls'] = ['https://127.0.0.1:1']\n"
         "c['kubernetesMasterConfig']['apiServerArguments']['etcd-servers'] = "
         f"['https://{lab.hosts[1].name}:2379,https://{lab.hosts[2].name}:2379']",
     )
+    lab.run(host, f"systemctl restart {masters.API}")
+    log = f"journalctl -u {masters.API} -o cat --no-pager"
+    fatal = "dial tcp 127.0.0.1:1: connect: connection refused"
+    wait.until(lambda: fatal in lab.run(host, log).stdout, "the API server gives up", 60, every=1)
+
+    masters.edit_config(lab, host, f"c['etcdClientInfo']['urls'] = ['https://{host.name}:2379']")
     lab.run(host, f"systemctl restart {masters.API}")
     wait.until(lambda: oc(lab, host, "get --raw /healthz/ready").stdout == "ok", "the API server is ready", 60)
     assert create(lab, host, "explicit").returncode == 0

@@ -231,7 +231,8 @@ def test_oc_needs_api_quorum_and_the_node(lab: Lab) -> None:
     lab.break_hosts([second, third], "stopped")
     for arguments in ("get pods -n kube-system", f"{pod} -- true"):
         result = oc(lab, first, arguments)
-        assert (result.returncode, result.stderr) == (1, "Error from server: etcdserver: request timed out\n")
+        assert result.returncode == 1
+        assert result.stderr.startswith("Error from server (")
     lab.run(first, f"mv {FOLDER}/apiserver.yaml /etc/origin/node/")
     refused = f"The connection to the server {first.name}:8443 was refused - did you specify the right host or port?\n"
     wait.until(lambda: oc(lab, first, "get pods").stderr == refused, "the API server is down", 45)
