@@ -29,6 +29,7 @@ from tests.rehearsal.kubeadm_clusters import (
     resume_watch,
 )
 from tests.rehearsal.power_loss import without_leader
+from tests.rehearsal.real_oc import assert_probes_work
 from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_outcome, declared_lost, not_undone, run
 from tests.rehearsal.sabotage import sabotaged
@@ -96,6 +97,7 @@ def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
     assert not watch.is_running() or after.keys() <= watch.names(), "kubectl's watch is stale"
     for host in lab.hosts:
         assert resume_watch(lab, host, newest(before)) == RELIST, host.short
+    assert_probes_work(lab, lab.host(SURVIVOR))  # here, so that CI need not boot another control plane
 
 
 @pytest.mark.full

@@ -5,10 +5,18 @@ from __future__ import annotations
 import json
 import shlex
 
-from requorum.platforms.openshift.facts import KUBECONFIG
+from requorum.platforms.openshift.config import KUBECONFIG
 
 CONTROLLERS_PORT = 8444
 NAMESPACE = "default"
+
+
+def oc_command(server: str) -> str:
+    """Return the beginning of a command that runs oc as the administrator against the API server at a URL.
+
+    The kubeconfig is named in the environment, which every release reads. oc 4 rejects oc 3's `--config`.
+    """
+    return f"env KUBECONFIG={KUBECONFIG} oc --server={shlex.quote(server)}"
 
 
 def here(server: str, *, seconds: str = "15") -> str:
@@ -18,7 +26,7 @@ def here(server: str, *, seconds: str = "15") -> str:
     """
     return f"""
 PATH=$PATH:/usr/local/bin
-here() {{ ${{by:-}} oc --config={KUBECONFIG} --server={shlex.quote(server)} --request-timeout={seconds}s "$@"; }}
+here() {{ ${{by:-}} {oc_command(server)} --request-timeout={seconds}s "$@"; }}
 """
 
 
@@ -37,7 +45,7 @@ def probe(restart: str) -> str:
 
     The function returns 1 if a request fails. The watch is served from the API server's watch cache, which only etcd's
     watch updates. ADDED shows that the write reached the cache, possibly through its initial list. DELETED shows that
-    the cache still follows etcd.
+    the cache still follows etcd. By default, OpenShift 3.11 has no cache for ConfigMaps, and watches etcd directly.
 
     `restart` is the command that restarts this API server, for the failure message.
     """
@@ -74,7 +82,7 @@ return $code
 
 
 LIST = f"here get --raw '{_CONFIGMAPS}?resourceVersion=0' < /dev/null"
-"""Lists ConfigMaps from the API server's watch cache, without querying etcd."""
+"""Lists ConfigMaps from the API server's watch cache if it has one for them, and otherwise from etcd."""
 
 
 def parse_list(output: str) -> dict[str, int]:

@@ -28,7 +28,7 @@ KUBECONFIG = "/etc/origin/master/admin.kubeconfig"
 """The administrator's credentials, which Requorum uses for oc."""
 URLS = "etcdClientInfo.urls"
 SERVERS = ("kubernetesMasterConfig.apiServerArguments.etcd-servers", "apiServerArguments.etcd-servers")
-"""These override etcdClientInfo.urls. An empty list counts as not set, as it does for the API server."""
+"""These override etcdClientInfo.urls, which the API server still needs in order to start. An empty list is not set."""
 
 _OVERRIDES = tuple(f"{field}-overrides" for field in SERVERS)
 _PREFIX = "etcdStorageConfig.kubernetesStoragePrefix"

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from requorum.changes.backup import SaveSnapshot
 from requorum.changes.base import ScriptChange, quote
-from requorum.platforms.openshift.config import KUBECONFIG
+from requorum.platforms.openshift.api import oc_command
 from requorum.progress import seconds_for
 
 _NAME = "requorum-snapshot.db"
@@ -31,7 +31,7 @@ class SaveSnapshotByOc(SaveSnapshot):
 
     def act(self) -> str:
         file = quote(f"{self.data_dir}/{_NAME}")
-        oc = f"oc --config={KUBECONFIG} --server={quote(self.server)}"
+        oc = oc_command(self.server)
         patience = seconds_for(self.size, base=500)
         return f"""PATH=$PATH:/usr/local/bin
 by_oc() {{

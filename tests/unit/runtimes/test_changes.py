@@ -294,7 +294,7 @@ def test_back_off_is_ended_by_restarting_the_node_service(host: Rooted) -> None:
 def test_snapshot_falls_back_from_the_api_to_the_host(host: Rooted, oc: str, expected: str) -> None:
     folder, data = host.root / "backup", host.root / "data"
     data.mkdir()
-    admin = 'case "$*" in *--config=*/admin.kubeconfig*) ;; *) echo nobody knows you >&2; exit 1 ;; esac'
+    admin = "case $KUBECONFIG in */admin.kubeconfig) ;; *) echo nobody knows you >&2; exit 1 ;; esac"
     stand_in(host.root / "bin", "oc", f"{admin}\n{oc.format(file=f'{data}/requorum-snapshot.db')}")
     stand_in(host.root / "bin", "etcdctl", 'echo by the host > "${@: -1}"')
     change = SaveSnapshotByOc(HOST, str(folder), "https://etcd-0:8443", str(data))
