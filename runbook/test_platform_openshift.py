@@ -150,7 +150,7 @@ def restart(host: Host, masters: api.Masters, component: Literal["api", "control
 
 def verify_watch_cache(host: Host, masters: api.Masters) -> None:
     """Verify that the API server does not serve objects from before the recovery."""
-    with postcondition("the API server lists the same ConfigMaps in the default project as etcd"):
+    with postcondition("the API server's watch cache has the same Services in the default project as etcd"):
         wait_for(lambda: masters.check_watch_cache(host.client), [], timeout=30)
 
 

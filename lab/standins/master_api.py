@@ -1,18 +1,17 @@
-"""A fake master API server (`openshift start master api`): ConfigMaps, pods, /healthz, lists and watches.
+"""A fake master API server (`openshift start master api`): ConfigMaps, Services, pods, /healthz, lists and watches.
 
 It reproduces this behaviour of OpenShift 3.11 (Kubernetes 1.11):
 - at startup it needs a member in etcdClientInfo.urls, even if etcd-servers is set. It exits with 255 if none accepts a
   connection within 30 s. If one does but has no quorum, it keeps trying to read, and does not listen meanwhile;
-- /healthz returns ok even without quorum, and /healthz/ready once the watch cache is filled;
+- /healthz returns ok even without quorum while any member responds, and /healthz/ready once the watch cache is filled;
 - /api requires a client certificate from the master's CA. Reads and writes need quorum; without it a creation fails
   with 500 `resource quota evaluates timeout` after 10 s, and a read with 504;
-- lists with resourceVersion=0 and all watches are served from a watch cache per resource, which goes stale when etcd's
+- lists with resourceVersion=0 and watches of pods and Services are served from a cache, which goes stale when etcd's
   revision goes back (watch_cache.py). A watch is a chunked response with one JSON event per line, and ends after
   timeoutSeconds;
 - pods are stored as their nodes report them. An exec request reads the pod from etcd and is forwarded to its node.
 
-The real server differs in three ways: a read without quorum fails only after 60 s, /healthz fails while no member
-responds at all, and by default it caches pods but not ConfigMaps.
+The real server differs in two ways: a read without quorum fails only after 60 s, and it can watch ConfigMaps in etcd.
 """
 
 from __future__ import annotations
@@ -25,6 +24,7 @@ import signal
 import ssl
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -36,7 +36,9 @@ from watch_cache import Cache, ExpiredError, entry  # type: ignore[import-not-fo
 
 DIAL_SECONDS = 30
 START_READS = 102
-KINDS = {"configmaps": "ConfigMap", "pods": "Pod"}
+KINDS = {"configmaps": "ConfigMap", "pods": "Pod", "services": "Service"}
+CACHED = {"pods": "pods", "services": "services/specs"}
+"""The kinds that have a watch cache, and where they are in etcd."""
 NODE_PORT = 10250
 WATCH_SECONDS = 1800
 """The duration of a watch without timeoutSeconds."""
@@ -50,6 +52,7 @@ class Api(BaseHTTPRequestHandler):
     etcd: Etcd
     caches: dict[str, Cache]
     prefix: str
+    reaches_etcd = True
     node_context: ssl.SSLContext
 
     def log_message(self, format: str, *args: object) -> None:
@@ -59,7 +62,7 @@ class Api(BaseHTTPRequestHandler):
         """Serve a health check, an object, a list or a watch."""
         url = urlsplit(self.path)
         if url.path == "/healthz":
-            return self._text(200, "ok")
+            return self._text(200, "ok") if self.reaches_etcd else self._text(500, "healthz check failed")
         if url.path == "/apis/user.openshift.io/v1/users/~":
             return self._serve_authenticated(
                 lambda: self._json(200, {"kind": "User", "metadata": {"name": "system:admin"}})
@@ -119,10 +122,10 @@ class Api(BaseHTTPRequestHandler):
             if kv is None:
                 return self._status(404, "NotFound", f'{kind} "{name}" not found')
             return self._json(200, _object(*entry(kv)))
-        below = f"{self.prefix}/{kind}/" + (f"{namespace}/" if namespace else "")
+        below = f"{self.prefix}/{CACHED.get(kind, kind)}/" + (f"{namespace}/" if namespace else "")
         if query.get("watch") in (["true"], ["1"]):
             return self._watch(kind, below, query)
-        if query.get("resourceVersion") == ["0"]:
+        if query.get("resourceVersion") == ["0"] and kind in CACHED:
             cache = self.caches[kind]
             objects = {key: cached for key, cached in cache.objects.items() if key.startswith(below)}
             revision = cache.revision
@@ -134,6 +137,8 @@ class Api(BaseHTTPRequestHandler):
         return self._json(200, {"kind": f"{KINDS[kind]}List", "apiVersion": "v1", "metadata": metadata, "items": items})
 
     def _watch(self, kind: str, below: str, query: dict[str, list[str]]) -> None:
+        if kind not in CACHED:
+            return self._status(501, "", f"this fake API server cannot watch {kind}")
         selector = query.get("fieldSelector", [""])[0]
         field, _, name = selector.partition("=")
         try:
@@ -216,7 +221,7 @@ class Api(BaseHTTPRequestHandler):
         return self._json(200, {"kind": "Status", "apiVersion": "v1", "status": "Success"})
 
     def _key(self, kind: str, namespace: str, name: str) -> str:
-        return f"{self.prefix}/{kind}/{namespace}/{name}"
+        return f"{self.prefix}/{CACHED.get(kind, kind)}/{namespace}/{name}"
 
     def _status(self, code: int, reason: str, message: str) -> None:
         status = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": message, "code": code}
@@ -293,6 +298,17 @@ def wait_for_quorum(etcd: Etcd) -> None:
     raise EtcdError("could not reach etcd(v3): etcdserver: request timed out")
 
 
+def follow_health(etcd: Etcd) -> None:
+    """Keep `Api.reaches_etcd` up to date, so that a dead member does not delay /healthz."""
+    while True:
+        try:
+            etcd.dial(2)
+            Api.reaches_etcd = True
+        except EtcdError:
+            Api.reaches_etcd = False
+        time.sleep(2 if Api.reaches_etcd else 0)
+
+
 def main(words: list[str]) -> int:
     """Serve forever. Return 255 if etcd cannot be read at startup."""
     if os.getpid() == 1:  # which has no default signal handlers
@@ -307,7 +323,8 @@ def main(words: list[str]) -> int:
         print(f"F1125 start_api.go:68] {error}", file=sys.stderr)
         return 255
     Api.etcd, Api.prefix = etcd, prefix
-    Api.caches = {kind: Cache(etcd, f"{prefix}/{kind}/") for kind in KINDS}
+    Api.caches = {kind: Cache(etcd, f"{prefix}/{place}/") for kind, place in CACHED.items()}
+    threading.Thread(target=follow_health, args=(etcd,), daemon=True).start()
     for cache in Api.caches.values():
         threading.Thread(target=cache.keep, daemon=True).start()
     Api.node_context = node_context(config, etcd.settings)

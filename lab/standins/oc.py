@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""A fake `oc`, covering what the master steps and the OpenShift 3.11 guide need: ConfigMaps, pods and `get --raw`.
+"""A fake `oc`, covering what the master steps and the OpenShift 3.11 guide need.
 
     oc [--config=FILE | --kubeconfig=FILE] [--server=URL] [--request-timeout=15s] create -f -
-    oc … get configmap NAME -n NS -o jsonpath={.data.KEY}
-    oc … delete configmap NAME -n NS
+    oc … get configmap|service NAME -n NS -o jsonpath={.metadata.annotations.KEY}
+    oc … delete configmap|service NAME -n NS
     oc … get --raw PATH
     oc … login [URL] -u system:admin
     oc … get pods -n NS [-l LABEL=VALUE] [--no-headers] [-o wide|name|json|jsonpath={.items[*].metadata.name}]
@@ -160,20 +160,21 @@ def run(words: list[str], stdin: str) -> str:
     if rest == ["create"] and options.get("filename") == "-":
         body: dict[str, Any] = json.loads(stdin)
         metadata = body["metadata"]
-        server.request("POST", f"/api/v1/namespaces/{metadata['namespace']}/configmaps", json.dumps(body))
-        return f"configmap/{metadata['name']} created\n"
+        kind = body["kind"].lower()
+        server.request("POST", f"/api/v1/namespaces/{metadata['namespace']}/{kind}s", json.dumps(body))
+        return f"{kind}/{metadata['name']} created\n"
     if rest[:1] == ["exec"] and len(rest) > 2:
         return execute(server, options, rest[1], rest[2:])
     if len(rest) in (2, 3) and rest[0] == "get" and rest[1] in ("pod", "pods", "po"):
         return get_pods(server, options, rest[2:])
-    if len(rest) == 3 and rest[1] == "configmap" and rest[0] in ("get", "delete"):
-        path = f"/api/v1/namespaces/{options.get('namespace', 'default')}/configmaps/{rest[2]}"
+    if len(rest) == 3 and rest[1] in ("configmap", "service") and rest[0] in ("get", "delete"):
+        path = f"/api/v1/namespaces/{options.get('namespace', 'default')}/{rest[1]}s/{rest[2]}"
         if rest[0] == "delete":
             server.request("DELETE", path)
-            return f'configmap "{rest[2]}" deleted\n'
+            return f'{rest[1]} "{rest[2]}" deleted\n'
         found = json.loads(server.request("GET", path))
-        wanted = re.fullmatch(r"jsonpath=\{\.data\.([a-z]+)\}", options.get("output", ""))
-        return str(found["data"].get(wanted[1], "")) if wanted else json.dumps(found) + "\n"
+        wanted = re.fullmatch(r"jsonpath=\{\.metadata\.annotations\.([a-z]+)\}", options.get("output", ""))
+        return str(found["metadata"]["annotations"].get(wanted[1], "")) if wanted else json.dumps(found) + "\n"
     raise RefusedError(f"error: this fake oc does not support: {' '.join(rest)}")
 
 

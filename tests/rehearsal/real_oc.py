@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from contextlib import closing
 
 from lab import Lab, binaries, kubernetes
 from lab.shell import Completed
@@ -26,8 +25,8 @@ def assert_probes_work(lab: Lab, host: Host) -> None:
         # The user's own kubeconfig must not matter.
         return lab.run(host, f"export KUBECONFIG=/dev/null\n{here}{script}", timeout=150, check=False)
 
-    with closing(kubernetes.api(lab, host, timeout=30)) as client:
-        version = client.create_config_map("seen-by-oc", "value")
+    created = run("here create service clusterip seen-by-oc --clusterip=None -o 'jsonpath={.metadata.resourceVersion}'")
+    version = int(created.stdout)
 
     probed = run(PROBE)
     assert (probed.returncode, probed.stderr) == (0, "")

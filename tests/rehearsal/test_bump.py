@@ -29,7 +29,7 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_hazards_survivor import keep_learner_in_raft_snapshot
-from tests.rehearsal.test_masters import assert_masters_serve, create_config_map
+from tests.rehearsal.test_masters import assert_masters_serve, create_service
 from tests.releases import FOURTH, SECOND, THIRD
 
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
@@ -313,7 +313,7 @@ def test_static_pod_is_bumped_before_the_masters_restart(labs: Labs) -> None:
     lab = labs(topology="static-pod", release="trixie")
     masters.wait_ready(lab)
     writes = written(lab, 20)
-    create_config_map(lab, lab.hosts[0], "before")
+    create_service(lab, lab.hosts[0], "before")
     lab.break_hosts(lab.hosts[1:], "destroyed", reboot_survivor=True)
     done = run(lab)
     assert_recovered(done, "lost", "3 of 3 members", "The revision was bumped")

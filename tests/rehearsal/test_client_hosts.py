@@ -24,7 +24,7 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_flannel import FLANNEL_START_TIME, endpoints
-from tests.rehearsal.test_masters import LIST_STATE_FILES, assert_masters_serve, configured_urls, create_config_map
+from tests.rehearsal.test_masters import LIST_STATE_FILES, assert_masters_serve, configured_urls, create_service
 
 Labs = Callable[..., Lab]
 API_START_TIME = f"; systemctl show {masters.API} -p ExecMainStartTimestampMonotonic --value"
@@ -68,11 +68,11 @@ def assert_restored(lab: Lab, done: Done, before: list[str]) -> None:
 def test_two_of_three_etcd_hosts_lose_power_and_data(external: Lab) -> None:
     """Only the recovery restarts the API servers, and it verifies each with a write. A second run changes nothing."""
     lab, before, expected = external, on_client_hosts(external, CONFIG_CHECKSUMS), ["before"]
-    create_config_map(lab, lab.record.masters[0], "before")
+    create_service(lab, lab.record.masters[0], "before")
     leases, started = flannel.leases(lab, lab.hosts[0]), on_client_hosts(lab, FLANNEL_START_TIME)
     assert sorted(leases.values()) == sorted(host.address for host in lab.record.beside)
     writes = written(lab)
-    lab.break_hosts(lost_hosts(lab), "destroyed")  # not `broken`: the ConfigMap would end up in its saved state
+    lab.break_hosts(lost_hosts(lab), "destroyed")  # not `broken`: the Service would end up in its saved state
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
     page = planned.report.read_text(encoding="utf-8")
@@ -114,7 +114,7 @@ def test_two_etcd_hosts_are_declared_lost_and_return_later(external: Lab, tmp_pa
     """The masters and flanneld list one member. When the others return, the original configurations are restored."""
     lab, lost, survivor = external, lost_hosts(external), survivor_of(external)
     before, expected = on_client_hosts(lab, CONFIG_CHECKSUMS), ["before"]
-    create_config_map(lab, lab.record.masters[0], "before")
+    create_service(lab, lab.record.masters[0], "before")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = written(lab)
     lab.break_hosts(lost, "dead")
@@ -149,7 +149,7 @@ def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tm
     lab, lost, survivor = external, lost_hosts(external), survivor_of(external)
     unreachable, reachable = [lab.host("master-1"), lab.host("node-0")], lab.host("master-0")
     before, expected = on_client_hosts(lab, CONFIG_CHECKSUMS), ["before"]
-    create_config_map(lab, reachable, "before")
+    create_service(lab, reachable, "before")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml") if etcd == "dead" else lab.inventory_path
     writes = written(lab)
     lab.break_hosts(lost, "dead" if etcd == "dead" else "destroyed")
@@ -244,7 +244,7 @@ def test_resumed_run_finishes_every_client_host(external: Lab, tmp_path: Path, p
     flannel.wait_ready(lab, within=15)
     assert flannel.leases(lab, lab.hosts[0]) == leases
     for host in lab.record.masters:
-        create_config_map(lab, host, f"after-{host.short}")
+        create_service(lab, host, f"after-{host.short}")
 
 
 @pytest.mark.full

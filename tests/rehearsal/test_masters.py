@@ -46,23 +46,23 @@ def config_checksums(lab: Lab) -> dict[str, str]:
             for host in lab.hosts if lab.is_on(host)}  # fmt: skip
 
 
-def create_config_map(lab: Lab, host: Host, name: str) -> None:
-    """Create a ConfigMap through this master's own API server. The write must be acknowledged."""
+def create_service(lab: Lab, host: Host, name: str) -> None:
+    """Create a Service through this master's own API server. The write must be acknowledged."""
     metadata = {"name": name, "namespace": "default"}
-    body = json.dumps({"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": {"by": host.short}})
+    body = json.dumps({"kind": "Service", "apiVersion": "v1", "metadata": metadata, "spec": {"clusterIP": "None"}})
     lab.run(host, masters.oc(host, "create -f -"), stdin=body)
 
 
-def cached_config_maps(lab: Lab, host: Host) -> list[str]:
-    """Return the ConfigMaps of the namespace `default` from this API server's watch cache."""
-    path = "/api/v1/namespaces/default/configmaps?resourceVersion=0"
+def cached_services(lab: Lab, host: Host) -> list[str]:
+    """Return the Services of the namespace `default` from this API server's watch cache."""
+    path = "/api/v1/namespaces/default/services?resourceVersion=0"
     items = json.loads(lab.run(host, masters.oc(host, f"get --raw '{path}'")).stdout)["items"]
     return sorted(item["metadata"]["name"] for item in items)
 
 
-def stored_config_maps(lab: Lab) -> list[str]:
-    """Return the ConfigMaps of the namespace `default` from etcd, with a linearizable read."""
-    prefix, member = "/kubernetes.io/configmaps/default/", next(host for host in lab.hosts if lab.is_on(host))
+def stored_services(lab: Lab) -> list[str]:
+    """Return the Services of the namespace `default` from etcd, with a linearizable read."""
+    prefix, member = "/kubernetes.io/services/specs/default/", next(host for host in lab.hosts if lab.is_on(host))
     keys = lab.etcdctl(member, f"get {prefix} --prefix --keys-only").stdout.split()
     return sorted(key.removeprefix(prefix) for key in keys)
 
@@ -73,18 +73,18 @@ def configured_urls(lab: Lab, host: Host) -> list[str]:
 
 
 def assert_masters_serve(lab: Lab, hosts: list[Host], expected: list[str], tag: str) -> None:
-    """Assert that each master is ready and can write, and that its cache and etcd have every acknowledged ConfigMap.
+    """Assert that each master is ready and can write, and that its cache and etcd have every acknowledged Service.
 
-    The ConfigMaps that this creates are appended to `expected`.
+    The Services that this creates are appended to `expected`.
     """
     masters.wait_ready(lab, hosts, within=15)
     new = [f"{tag}-{host.short}" for host in hosts]
     for host in hosts:
-        create_config_map(lab, host, f"{tag}-{host.short}")
+        create_service(lab, host, f"{tag}-{host.short}")
     expected += new
-    assert stored_config_maps(lab) == sorted(expected)
+    assert stored_services(lab) == sorted(expected)
     for host in hosts:
-        assert cached_config_maps(lab, host) == sorted(expected)
+        assert cached_services(lab, host) == sorted(expected)
 
 
 @pytest.mark.full
@@ -96,7 +96,7 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
         lab, explicit, f"c['kubernetesMasterConfig']['apiServerArguments']['etcd-servers'] = ['{servers}']"
     )
     before, expected = config_checksums(lab), ["before"]
-    create_config_map(lab, lab.hosts[0], "before")
+    create_service(lab, lab.hosts[0], "before")
     store_addon_config(lab, "calico-config", lab.hosts)
     store_addon_config(lab, "nuage-master-config", lab.hosts[:2])
     for address in (lab.hosts[0].address, "10.99.0.1"):
@@ -183,7 +183,7 @@ def test_two_masters_are_declared_lost_and_return_later(colocated: Lab, tmp_path
     lab, lost = colocated, lost_hosts(colocated)
     before, expected = config_checksums(lab), ["before"]
     survivor = next(host for host in lab.hosts if host.short not in lost)
-    create_config_map(lab, survivor, "before")
+    create_service(lab, survivor, "before")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = broken(lab, lost, "dead")
     alone = run(lab, inventory=inventory)
@@ -255,7 +255,7 @@ def test_resumed_run_finishes_every_master(colocated: Lab, point: str, how: str)
     assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
     masters.wait_ready(lab, within=15)
     for host in lab.hosts:
-        create_config_map(lab, host, f"after-{host.short}")
+        create_service(lab, host, f"after-{host.short}")
 
 
 def rewind_revision(lab: Lab) -> None:
@@ -269,9 +269,9 @@ def rewind_revision(lab: Lab) -> None:
     lab.wait_healthy()
     client = lab.client(lab.hosts[0])
     for _ in range(200):
-        client.put(b"/kubernetes.io/configmaps/default/passing", b'{"metadata": {"name": "passing"}}')
+        client.put(b"/kubernetes.io/services/specs/default/passing", b'{"metadata": {"name": "passing"}}')
     client.close()
-    lab.etcdctl(lab.hosts[0], "del /kubernetes.io/configmaps/default/passing")
+    lab.etcdctl(lab.hosts[0], "del /kubernetes.io/services/specs/default/passing")
     on_all_hosts("systemctl stop etcd && rm -rf /var/lib/etcd && mv /var/lib/etcd-then /var/lib/etcd")
     on_all_hosts(f"systemctl start --no-block etcd {masters.CONTROLLERS}")
     lab.wait_healthy()
@@ -282,14 +282,14 @@ def rewind_revision(lab: Lab) -> None:
 def test_stale_watch_cache_is_detected_by_a_watch(colocated: Lab) -> None:
     """Each API server's list matches etcd, but it delivers no events for new writes. Only a watch reveals that."""
     lab, lost, expected = colocated, lost_hosts(colocated), ["before"]
-    create_config_map(lab, lab.hosts[0], "before")
+    create_service(lab, lab.hosts[0], "before")
     writes = written(lab)
     lab.break_hosts(lost, "destroyed")
     point = f"test_restart_controllers_again[{lab.hosts[-1].name}] change 1"
     killed = sabotaged(lab, {"point": point, "how": "before"})
     assert killed.returncode == -9, killed.stdout
     rewind_revision(lab)
-    assert [cached_config_maps(lab, host) for host in lab.hosts] == [expected] * 3
+    assert [cached_services(lab, host) for host in lab.hosts] == [expected] * 3
     done = run(lab)
     assert_outcome(done, exit=1, outcome="failed", verdict="unfinished", says=[
         f"as ADDED in a watch through the API of {lab.hosts[0].name}, within 5 s; found no event",
@@ -318,7 +318,7 @@ def test_master_that_fails_to_restart_does_not_block_etcd(colocated: Lab, unit: 
     """
     lab, lost, faulty = colocated, lost_hosts(colocated), colocated.hosts[0]
     before, expected, drop_in = config_checksums(lab), ["before"], f"/etc/systemd/system/{unit}.d/test.conf"
-    create_config_map(lab, faulty, "before")
+    create_service(lab, faulty, "before")
     writes = written(lab)
     lab.break_hosts(lost, "destroyed")
     lab.run(

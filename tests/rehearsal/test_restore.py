@@ -42,7 +42,7 @@ from tests.rehearsal.test_hazards_users import (
     enable_auth,
     with_auth,
 )
-from tests.rehearsal.test_masters import assert_masters_serve, cached_config_maps, create_config_map
+from tests.rehearsal.test_masters import assert_masters_serve, cached_services, create_service
 
 MOVED_ASIDE = "openshift-backup-requorum-*/*"
 STAGES = (
@@ -207,16 +207,16 @@ def test_containers_are_restored_from_a_copy_of_the_database(labs: Labs, tmp_pat
 
 @pytest.mark.full
 def test_static_pods_are_restored_and_api_servers_restarted(labs: Labs, tmp_path: Path) -> None:
-    """The API servers keep running through the loss. Only a restart clears a later ConfigMap from their caches."""
+    """The API servers keep running through the loss. Only a restart clears a later Service from their caches."""
     lab = labs(topology="static-pod")
     masters.wait_ready(lab)
-    create_config_map(lab, lab.hosts[0], "before")
+    create_service(lab, lab.hosts[0], "before")
     original = fill(lab)
     backup = back_up(lab, tmp_path / "backups")
-    create_config_map(lab, lab.hosts[0], "lost")
+    create_service(lab, lab.hosts[0], "lost")
     wait.until(
-        lambda: all(cached_config_maps(lab, host) == ["before", "lost"] for host in lab.hosts),
-        "every API server has cached both ConfigMaps",
+        lambda: all(cached_services(lab, host) == ["before", "lost"] for host in lab.hosts),
+        "every API server has cached both Services",
         within=15,
     )
     erase(lab, lab.hosts)

@@ -14,8 +14,8 @@ from lab.shell import Completed
 from lab.spec import Host
 
 Labs = Callable[..., Lab]
-LIST = "get --raw '/api/v1/namespaces/default/configmaps?resourceVersion=0'"
-WATCH = "/api/v1/namespaces/default/configmaps?watch=true"
+LIST = "get --raw '/api/v1/namespaces/default/services?resourceVersion=0'"
+WATCH = "/api/v1/namespaces/default/services?watch=true"
 POST = (
     f"cd /{masters.FOLDER} && curl -sS --max-time 30 -w '\\n%{{http_code}} %{{time_total}}' -H 'Content-Type: application/json' "
     "--cacert ca.crt --cert master.kubelet-client.crt --key master.kubelet-client.key --data-binary @- "
@@ -34,19 +34,19 @@ def oc(lab: Lab, host: Host, arguments: str, stdin: str | None = None) -> Comple
     return lab.run(host, masters.oc(host, arguments), stdin=stdin, check=False)
 
 
-def config_map(name: str) -> str:
-    body = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": name, "namespace": "default"}, "data": {}}
+def service(name: str) -> str:
+    body = {"kind": "Service", "apiVersion": "v1", "metadata": {"name": name, "namespace": "default"}}
     return json.dumps(body)
 
 
 def create(lab: Lab, host: Host, name: str) -> Completed:
-    return oc(lab, host, "create -f -", config_map(name))
+    return oc(lab, host, "create -f -", service(name))
 
 
 def post(lab: Lab, host: Host, name: str) -> tuple[str, str, float]:
-    """Create a ConfigMap with curl instead of oc. Return the response's message, its status code and the seconds taken."""
-    url = f"https://{host.name}:8443/api/v1/namespaces/default/configmaps"
-    body, _, trailer = lab.run(host, f"{POST}{url}", stdin=config_map(name)).stdout.rpartition("\n")
+    """Create a Service with curl instead of oc. Return the response's message, its status code and the seconds taken."""
+    url = f"https://{host.name}:8443/api/v1/namespaces/default/services"
+    body, _, trailer = lab.run(host, f"{POST}{url}", stdin=service(name)).stdout.rpartition("\n")
     code, seconds = trailer.split()
     return json.loads(body)["message"], code, float(seconds)
 
@@ -77,9 +77,9 @@ def watch_events(lab: Lab, host: Host, **query: object) -> list[tuple[str, str]]
 def test_api_server_without_quorum(colocated: Lab) -> None:
     """It reports healthy, but requests to etcd time out. After a restart it stays down until quorum returns."""
     lab, (first, second, third) = colocated, colocated.hosts
-    assert create(lab, first, "one").stdout == "configmap/one created\n"
-    assert create(lab, second, "one").stderr == 'Error from server (AlreadyExists): configmaps "one" already exists\n'
-    wait.until(lambda: cached_names(lab, third) == {"one"}, "another API server caches the ConfigMap", 5)
+    assert create(lab, first, "one").stdout == "service/one created\n"
+    assert create(lab, second, "one").stderr == 'Error from server (AlreadyExists): services "one" already exists\n'
+    wait.until(lambda: cached_names(lab, third) == {"one"}, "another API server caches the Service", 5)
     assert leader_lock(lab)[0] in {host.name for host in lab.hosts}
 
     for host in (second, third):
@@ -91,7 +91,7 @@ def test_api_server_without_quorum(colocated: Lab) -> None:
     message, code, seconds = post(lab, first, "two")
     assert (message, code) == (timeout, "500")
     assert 9 < seconds < 13
-    assert oc(lab, first, "get configmap one").stderr.startswith("Error from server (Timeout): ")
+    assert oc(lab, first, "get service one").stderr.startswith("Error from server (Timeout): ")
     assert cached_names(lab, first) == {"one"}
     assert watch_events(lab, first) == [("ADDED", "one")]
 
@@ -101,8 +101,10 @@ def test_api_server_without_quorum(colocated: Lab) -> None:
     assert (down.returncode, down.stderr) == (1, expected)
     waited = lab.run(first, f"sleep 35; systemctl show {masters.API} -p NRestarts -p SubState")
     assert set(waited.stdout.split()) == {"NRestarts=0", "SubState=running"}
-    for host in (second, third):
-        lab.run(host, "systemctl start etcd")
+    lab.run(first, "systemctl stop etcd")
+    wait.until(lambda: oc(lab, second, "get --raw /healthz").returncode, "/healthz fails without any member", 20)
+    for host in lab.hosts:
+        lab.run(host, "systemctl start --no-block etcd")
     masters.wait_ready(lab)
 
 
@@ -161,13 +163,13 @@ def test_watch_sends_existing_objects_then_new_events(colocated: Lab) -> None:
     """Events arrive at once and through any API server, because each one's cache follows etcd."""
     lab, (first, second, _) = colocated, colocated.hosts
     assert create(lab, first, "one").returncode == 0
-    wait.until(lambda: cached_names(lab, second) == {"one"}, "the other API server caches the ConfigMap", 5)
+    wait.until(lambda: cached_names(lab, second) == {"one"}, "the other API server caches the Service", 5)
     version = int(json.loads(oc(lab, second, LIST).stdout)["metadata"]["resourceVersion"])
     watch = masters.oc(second, f"get --raw '{WATCH}&timeoutSeconds=60'")
     lab.run(second, f"touch /root/seen; systemd-run -q --unit=watching bash -c {shlex.quote(f'{watch} > /root/seen')}")
     wait.until(lambda: "one" in lab.run(second, "cat /root/seen").stdout, "the existing object arrives first", 5)
     assert create(lab, first, "two").returncode == 0
-    assert oc(lab, first, "delete configmap two").returncode == 0
+    assert oc(lab, first, "delete service two").returncode == 0
     wait.until(lambda: "DELETED" in lab.run(second, "cat /root/seen").stdout, "each event arrives at once", 5)
     seen = [json.loads(line) for line in lab.run(second, "cat /root/seen").stdout.splitlines()]
     assert [(event["type"], event["object"]["metadata"]["name"]) for event in seen] == [
@@ -201,12 +203,12 @@ def test_watch_cache_goes_stale_when_the_revision_goes_back(colocated: Lab) -> N
     on_all_hosts("systemctl stop etcd && rm -rf /var/lib/etcd && cp -a /var/lib/etcd-then /var/lib/etcd")
     on_all_hosts("systemctl start --no-block etcd")
     lab.wait_healthy()
-    assert oc(lab, host, "get configmap young").stderr == 'Error from server (NotFound): configmaps "young" not found\n'
-    assert oc(lab, host, "get configmap old").returncode == 0
+    assert oc(lab, host, "get service young").stderr == 'Error from server (NotFound): services "young" not found\n'
+    assert oc(lab, host, "get service old").returncode == 0
     assert cached_names(lab, host) == {"old", "young"}  # stale
     assert create(lab, host, "again").returncode == 0  # reuses the revision of "young", so no event is sent
     assert watch_events(lab, host) == [("ADDED", "old"), ("ADDED", "young")]
-    assert oc(lab, host, "delete configmap again").returncode == 0
+    assert oc(lab, host, "delete service again").returncode == 0
     lab.run(host, f"systemctl restart {masters.API}")
     wait.until(lambda: oc(lab, host, "get --raw /healthz/ready").stdout == "ok", "the API server is ready", 60)
     assert cached_names(lab, host) == {"old"}

@@ -222,7 +222,7 @@ class Masters(ClientFixture[Master]):
     # Verifying
 
     def check_writes(self, client: ClientHost) -> list[Problem]:
-        """Create, read, watch and delete a ConfigMap through this master's API server; return a problem if that fails.
+        """Create, read, watch and delete a Service through this master's API server; return a problem if that fails.
 
         This write bypasses the executor, so it raises RuntimeError in any mode other than a recovery.
         """
@@ -238,7 +238,7 @@ class Masters(ClientFixture[Master]):
         return [Problem("master-write-failed", client.name, summary, _INSPECT)]
 
     def check_watch_cache(self, client: ClientHost) -> list[Problem]:
-        """Return a problem if the ConfigMaps in this master's watch cache differ from those in etcd."""
+        """Return a problem if the Services in this master's watch cache differ from those in etcd."""
         cached, stored = self._cached_revisions(client), self._stored_revisions(client)
         differences = sorted(
             f"{name}: revision {cached.get(name, 'none')} in the cache, {stored.get(name, 'none')} in etcd"
@@ -309,11 +309,11 @@ class Masters(ClientFixture[Master]):
 
     def _cached_revisions(self, client: ClientHost) -> dict[str, int]:
         script = self._local_oc(client) + api.LIST
-        return self._query(client.name, script, api.parse_list, "a list of ConfigMaps from the API server", _INSPECT)
+        return self._query(client.name, script, api.parse_list, "a list of Services from the API server", _INSPECT)
 
     def _stored_revisions(self, client: ClientHost) -> dict[str, int]:
-        """Read the revisions of the same ConfigMaps from the survivor, with a linearizable read."""
-        prefix = f"/{self.surveyed(client.name).config.prefix}/configmaps/{api.NAMESPACE}/"
+        """Read the revisions of the same Services from the survivor, with a linearizable read."""
+        prefix = f"/{self.surveyed(client.name).config.prefix}/services/specs/{api.NAMESPACE}/"
         script = f"{CTL}ctl get {shlex.quote(prefix)} --prefix --keys-only -w json"
         _, keys = self._query(self._cluster.survivor.name, script, parse_keys, "keys in JSON", "Check etcd's health.")
         return {name.decode(errors="replace").removeprefix(prefix): key.changed for name, key in keys.items()}

@@ -39,7 +39,7 @@ class SandboxShell(LocalShell):
 def host(tmp_path: Path) -> SandboxShell:
     """A fake master whose API server is restarted by writing a new process ID."""
     tools = tmp_path / "tools"
-    pid, configmap = tmp_path / "pid", tmp_path / "configmap"
+    pid, service = tmp_path / "pid", tmp_path / "service"
     pid.write_text("100")
     stand_in(tools, "ss", f'echo "LISTEN users:((\\"x\\",pid=$(cat {pid}),fd=3))"')
     stand_in(tools, "systemctl", "exit 0")
@@ -48,11 +48,11 @@ def host(tmp_path: Path) -> SandboxShell:
     oc = f"""case "$*" in
 *ready) printf ok;;
 *watch=true*)
-  until [ -e {configmap} ]; do sleep 0.05; done; {EVENT} ADDED "$(cat {configmap})"
-  while [ -e {configmap} ]; do sleep 0.05; done; {EVENT} DELETED "$(cat {configmap}.was)"; exec sleep 30;;
-*create*) cat > {configmap}; cp {configmap} {configmap}.was;;
-*"get configmap"*) grep -o '"probe":"[^"]*"' {configmap} | cut -d '"' -f 4 | tr -d '\\n';;
-*delete*) [ -e {configmap} ] && rm {configmap};;
+  until [ -e {service} ]; do sleep 0.05; done; {EVENT} ADDED "$(cat {service})"
+  while [ -e {service} ]; do sleep 0.05; done; {EVENT} DELETED "$(cat {service}.was)"; exec sleep 30;;
+*create*) cat > {service}; cp {service} {service}.was;;
+*"get service"*) grep -o '"probe":"[^"]*"' {service} | cut -d '"' -f 4 | tr -d '\\n';;
+*delete*) [ -e {service} ] && rm {service};;
 esac"""
     stand_in(tools, "oc", oc)
     folder = tmp_path / "notes"
@@ -217,7 +217,7 @@ def test_a_pod_in_back_off_is_started_by_its_node_service(host: SandboxShell, tm
     assert asked.read_text() == "origin-node.service\n"
 
 
-@pytest.mark.parametrize("word", ["create", "get configmap", "delete"])
+@pytest.mark.parametrize("word", ["create", "get service", "delete"])
 def test_ready_api_that_cannot_write_is_not_healthy(
     host: SandboxShell, monkeypatch: pytest.MonkeyPatch, word: str
 ) -> None:
@@ -238,17 +238,17 @@ def test_ready_api_that_cannot_write_is_not_healthy(
         ("exec sleep 30", "ADDED", "no event"),
         (f"""{EVENT} ADDED '{{"probe":"of another run"}}'; exec sleep 30""", "ADDED", "of another run"),
         ("echo 'Error from server (Forbidden)' >&2; exit 1", "ADDED", r"Error from server \(Forbidden\)"),
-        (f'{EVENT} ADDED "$(cat CONFIGMAP)"; exec sleep 30', "DELETED", "no event"),
+        (f'{EVENT} ADDED "$(cat SERVICE)"; exec sleep 30', "DELETED", "no event"),
     ],
     ids=["stale", "another", "refused", "deaf"],
 )
 def test_api_that_writes_but_sends_no_watch_event_is_not_healthy(
     host: SandboxShell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, watch: str, missing: str, found: str
 ) -> None:
-    """Reads come from etcd, but watches come from the cache. The failure gives the remedy and leaves no ConfigMap behind."""
+    """Reads come from etcd, but watches come from the cache. The failure gives the remedy and leaves no Service behind."""
     monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
-    oc, configmap = (host.stands_in or Path()) / "oc", tmp_path / "configmap"
-    fake_watch = watch.replace("CONFIGMAP", str(configmap))
+    oc, service = (host.stands_in or Path()) / "oc", tmp_path / "service"
+    fake_watch = watch.replace("SERVICE", str(service))
     oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*watch=true*) {fake_watch};;', 1))
     note = mark_pending(host, "api")
     expected = f"as {missing} in a watch through the API of .*, within 5 s; found .*{found}"
@@ -256,7 +256,7 @@ def test_api_that_writes_but_sends_no_watch_event_is_not_healthy(
     with pytest.raises(ChangeFailedError, match=expected):
         API.do(host)
     assert note.exists()
-    assert not configmap.exists()
+    assert not service.exists()
 
 
 def test_verification_leaves_no_watch_running(host: SandboxShell, tmp_path: Path) -> None:

@@ -268,10 +268,10 @@ def test_only_listed_masters_are_surveyed_as_masters() -> None:
     assert with_masters.command(name(0), again=True) == openshift_facts.AGAIN
 
 
-def test_configmap_list_is_parsed() -> None:
+def test_service_list_is_parsed() -> None:
     listed = '{"items": [{"metadata": {"name": "a", "resourceVersion": "7"}}]}'
     assert master_api.parse_list(listed) == {"a": 7}
-    with pytest.raises(ValueError, match="expected a list of ConfigMaps"):
+    with pytest.raises(ValueError, match="expected a list of Services"):
         master_api.parse_list("Unauthorized")
 
 
