@@ -11,7 +11,7 @@ It reproduces this behaviour of OpenShift 3.11 (Kubernetes 1.11):
   timeoutSeconds;
 - pods are stored as their nodes report them. An exec request reads the pod from etcd and is forwarded to its node.
 
-The real server differs in two ways: a read without quorum fails only after 60 s, and it can watch ConfigMaps in etcd.
+Known differences of the real server: a read without quorum fails only after 60 s, and it can watch ConfigMaps in etcd.
 """
 
 from __future__ import annotations
