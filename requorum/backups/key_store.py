@@ -141,6 +141,11 @@ class SnapshotStore:
         return any(one and one.key.startswith(KUBERNETES_PREFIXES) for one in first)
 
     @property
+    def is_k3s(self) -> bool:
+        """Whether it has the key in which k3s and RKE2 keep their certificates."""
+        return self.is_kubernetes and any(self.between(b"/bootstrap/", b"/bootstrap0"))
+
+    @property
     def patroni(self) -> tuple[PatroniCluster, ...]:
         finder = PatroniFinder()
         for location in self._index.locations.matching(MEMBERS, b"/config"):

@@ -117,6 +117,7 @@ def describe(found: Database, path: Path, label: str) -> Snapshot:
         has_checksum=found.has_checksum,
         modified_at=path.stat().st_mtime,
         is_kubernetes=store.is_kubernetes,
+        is_k3s=store.is_k3s,
         patroni=store.patroni,
         auth_enabled=db.auth_enabled,
         etcd_version=found.etcd_version,

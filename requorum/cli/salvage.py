@@ -48,6 +48,7 @@ def add_arguments(parser: Parser) -> None:
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
     parser.add_options("rescue")
+    add("--bump", action="store_true", help="raise the revision inside the snapshot, and drop its history")
     add("--prefer", metavar="PATH", default="", type=_label, help="keep this input if histories or keys differ")
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
     parser.add_options("accept-no-auth")
@@ -89,7 +90,7 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error("--rescue cannot stop at a revision. Omit it or --to-revision.")
     decided = Decisions(accept_loss=args.accept_loss, accept_no_auth=args.accept_no_auth)
     signals.install_handlers()
-    advice = advice_for(args.paths, args.output, identities, args.etcd, args.prefer)
+    advice = advice_for(args.paths, args.output, identities, args.etcd, args.prefer, bumps=args.bump)
     etcd = find_etcd(args.etcd or "etcd", advice)
     if args.etcd is not None and not (args.etcd and etcd):
         args.parser.error(f"--etcd: {args.etcd!r} is not an etcd program that runs on this machine.")
@@ -113,7 +114,18 @@ def run(args: argparse.Namespace) -> int:
             has_wal = any(source.wal_dir for source in choice.inputs)  # It shows its member's last write.
             if (unopened and not has_wal) or any(source.has_unopened_tar for source in inputs):
                 losses.append("The damaged files that were left out may have newer data.")
-            made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue, losses=losses)
+            bump_above = choice.highest_revision if args.bump else None
+            made = rebuild(
+                sources,
+                args.to_revision,
+                etcd,
+                advice,
+                into,
+                decided,
+                rescue=args.rescue,
+                losses=losses,
+                bump_above=bump_above,
+            )
             chosen = replace(made.chosen, losses=(*made.chosen.losses, *choice.left_out))
             notes = [*unopened, *describe_inputs(inputs, sources), *choice.notes]
             listing = None
@@ -141,13 +153,21 @@ def run(args: argparse.Namespace) -> int:
 
 
 def advice_for(
-    paths: Sequence[Path], output: Path, identities: Sequence[Path], etcd: str | None = None, preferred: str = ""
+    paths: Sequence[Path],
+    output: Path,
+    identities: Sequence[Path],
+    etcd: str | None = None,
+    preferred: str = "",
+    *,
+    bumps: bool = False,
 ) -> Advice:
     """Return the advice whose commands salvage these paths."""
     from requorum.salvage.advice import PathAdvice
 
     keys = identity_arguments(identities)
     options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
+    if bumps:
+        options.append("--bump")
     return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *options], paths, identities)
 
 
@@ -173,26 +193,40 @@ def _describe_trial(made: Rebuilt, available: str) -> str:
     return f"The snapshot was not tried, because {why}. To try it, name an etcd {wrote or 'program'} with `--etcd`."
 
 
+def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
+    """Return how to restore the snapshot. `bump` is the bump that it still needs."""
+    from requorum.etcd.bump import restore_flags
+    from requorum.etcd.versions import release_of
+    from requorum.facts.deployment.offline import DISTRIBUTIONS_GUIDE, describe_reset
+
+    steps = []
+    if made.database.is_k3s:
+        steps.append("This data is from k3s or RKE2. For RKE2, write `rke2` below.")
+        if bump:
+            steps.append("Their restore does not bump the revision, so make the snapshot again with `--bump`.")
+        return "\n".join([*steps, describe_reset("k3s")])
+    if made.database.is_kubernetes:
+        steps.append(f"Talos has its own steps, in {DISTRIBUTIONS_GUIDE}.")
+    if bump:
+        steps.append("Kubernetes needs a revision bump, which the tools of etcd 3.4.27, 3.5.10 and later can make.")
+    steps.append(
+        "Stop every old member. Restore on each host, and add its `--name`, `--initial-cluster` and "
+        "`--initial-advertise-peer-urls`:"
+    )
+    tool = "ETCDCTL_API=3 etcdctl" if () < release_of(made.database.etcd_version) < (3, 5) else "etcdutl"
+    arguments = [_word(output), "--data-dir", "restored.etcd", *restore_flags(bump)]
+    return "\n".join([*steps, f"  {tool} snapshot restore {invocation.join(arguments)}"])
+
+
 def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest: int, notes: Sequence[str]) -> None:
     from requorum.audit.stdout import show
     from requorum.audit.text import plural, visible
-    from requorum.etcd.bump import MARGIN
-    from requorum.etcd.versions import release_of
+    from requorum.etcd.bump import MARGIN, Bump
     from requorum.plugin.output.layout import labelled
     from requorum.salvage.last_resort import summarize
 
     chosen, result = made.chosen, made.database
-    tool = "ETCDCTL_API=3 etcdctl" if () < release_of(result.etcd_version) < (3, 5) else "etcdutl"
-    restore = f"{tool} snapshot restore {invocation.join([_word(args.output)])} --data-dir restored.etcd"
-    steps = [
-        "Stop every old member. Restore on each host, and add its `--name`, `--initial-cluster` and "
-        "`--initial-advertise-peer-urls`:"
-    ]
-    bump = MARGIN + highest - result.revision if result.is_kubernetes else 0
-    if bump:
-        restore += f" --bump-revision {bump} --mark-compacted"
-        steps.insert(0, "Kubernetes needs a revision bump, which the tools of etcd 3.4.27, 3.5.10 and later can make.")
-    steps.append(f"  {restore}")
+    bump = MARGIN + highest - result.revision if result.is_kubernetes and not made.bump else 0
     message = f"{args.output} has {plural(result.key_count, 'key')} at revision {result.revision}."
     base, warnings = chosen.base.label if chosen.base else "", [*notes, *chosen.notes]
     rescued, listing = summarize(chosen.rescue) if chosen.rescue else None, args.document["uncertain_file"]
@@ -207,9 +241,10 @@ def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest:
             "loss",
             "\n".join(chosen.losses) or "None. The snapshot has every write that these files record of its history.",
         ),
+        *([("revision", Bump(made.bump).result)] if made.bump else []),
         ("trial", _describe_trial(made, etcd_version)),
         *(("note", text) for text in warnings),
-        ("next", "\n".join(steps)),
+        ("next", _advise_restore(args.output, made, bump)),
     ]
     args.document.update({"class": "salvaged"}, message=message, next=[rows[-1][1]], output=str(args.output.absolute()))
     args.document.update(revision=result.revision, keys=result.key_count, base=base, wal=chosen.wal_label)
@@ -217,4 +252,5 @@ def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest:
         losses=chosen.losses, warnings=warnings, bump=bump, rescue=asdict(rescued) if rescued else None
     )
     args.document.update(tried_with=made.tried_with, cleared_alarms=sorted(made.alarms), quota_bytes=made.quota)
+    args.document["bumped"] = made.bump
     show(visible("\n".join(labelled(*row) for row in rows)))

@@ -126,6 +126,8 @@ class Snapshot:
     """If there is a choice between a rescue and intact data, the one that was not taken, with its command."""
     uncertain_file: str = ""
     """Where this run has listed the uncertain keys of a rescue."""
+    is_k3s: bool = False
+    """It is the data of k3s or RKE2."""
 
     def path_in(self, backup_directory: PurePosixPath) -> PurePosixPath:
         """Return where a host has the file during a restore. A file of this name is complete and has been verified."""

@@ -65,7 +65,7 @@ class Input:
 def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Iterator[list[Input]]:
     """Yield each member and snapshot in the paths once, and remove the temporary copies afterwards.
 
-    `identities` are the files with private keys. Raises SnapshotError, also for a path without any data.
+    `identities` are the files with private keys. Raises SnapshotError, also if no path has any data.
     """
     with closing(ExitStack()) as cleanup:  # `temp_directory` must not take the caller's OSError for a full disk
         directory, numbers = cache(lambda: _make_directory(cleanup)), count()
@@ -123,7 +123,11 @@ class _Group:
 
 
 def _collect(paths: Sequence[Path], search: Search) -> list[Input]:
-    groups = _without_duplicates(_group([file for path in paths for file in _find(path, search)]))
+    files = [file for path in paths for file in _find(path, search)]
+    if not files:
+        code = "snapshot-not-a-database" if paths[0].is_file() else "snapshot-not-found"
+        raise refusal(code, " ".join(search.left_out[: _MAX_REASONS + 1]))
+    groups = _without_duplicates(_group(files))
     _join_separate_wals(groups)
     inputs = [_as_input(group, search) for group in groups]
     now = time.time()
@@ -137,6 +141,7 @@ def _collect(paths: Sequence[Path], search: Search) -> list[Input]:
 
 
 def _find(given: Path, search: Search) -> list[File]:
+    """Return etcd's files in a path. If there are none, as in the copy of an emptied host, note why it is left out."""
     with reading(printable(str(given))):
         if not given.exists() and not given.is_symlink():
             raise refusal("snapshot-not-found", f"{given} does not exist on this machine.")
@@ -146,10 +151,9 @@ def _find(given: Path, search: Search) -> list[File]:
         return files
     if damage := search.unopened[known_damage:]:
         raise SnapshotError(damage[0])
-    reasons = search.left_out[known:][:_MAX_REASONS]
-    if given.is_dir() or not reasons:
-        reasons.insert(0, f"{given} contains no etcd database, snapshot or WAL.")
-    raise refusal("snapshot-not-a-database" if given.is_file() else "snapshot-not-found", " ".join(reasons))
+    if given.is_dir() or not search.left_out[known:]:
+        search.left_out.insert(known, f"{given} contains no etcd database, snapshot or WAL.")
+    return []
 
 
 def _widen(given: Path) -> list[Path]:

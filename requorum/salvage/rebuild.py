@@ -14,6 +14,7 @@ from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
 from requorum.diagnosis.wording import command, lines
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
@@ -22,6 +23,7 @@ from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
 from requorum.salvage.advice import Advice
+from requorum.salvage.compaction import write_compacted
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.member import find_start_damage
 from requorum.salvage.last_resort import summarize
@@ -54,6 +56,8 @@ class Rebuilt:
     """The kinds of alarm that were cleared."""
     quota: int
     """The quota that the data needs; 0 if there is no reason to name one."""
+    bump: int = 0
+    """How far the revision in the database was raised."""
 
 
 def rebuild(
@@ -67,12 +71,14 @@ def rebuild(
     rescue: bool,
     losses: Sequence[str] = (),
     prepared: Replay | None = None,
+    bump_above: int | None = None,
 ) -> Rebuilt:
     """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError.
 
     Args:
         losses: What the result may lack for reasons that `sources` does not know.
         prepared: What `sources` has already chosen for this request, after its `write_base`.
+        bump_above: If given, the result is bumped above this revision, and above any that the sources show.
     """
     consent = Consent(decided)
     chosen = prepared or (sources.rescue() if rescue else sources.choose(target))
@@ -82,8 +88,10 @@ def rebuild(
             raise _undecided(chosen, consent, f"{advice.command(RESCUE if rescue else target)} {needed}")
         if prepared is None:
             chosen = sources.write_base(chosen)
+        if bump_above is not None:
+            bump_above = max(bump_above, sources.highest_revision)
         try:
-            return _carry_out(chosen, find_writer(chosen, sources.provider), etcd, into)
+            return _carry_out(chosen, find_writer(chosen, sources.provider), etcd, into, bump_above)
         except SnapshotError as error:
             if error.problem.code not in OF_ONE_BASE:
                 raise
@@ -94,7 +102,7 @@ def rebuild(
             prepared = None
 
 
-def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path) -> Rebuilt:
+def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path, bump_above: int | None) -> Rebuilt:
     notes = list(chosen.notes)
     if chosen.base and not any(map(may_change_data, chosen.entries)):
         result = chosen.base
@@ -112,12 +120,16 @@ def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path
             )
     result, alarms = clear_alarms(replace(result, etcd_version=wrote), into)
     alarms.update(chosen.rescue.alarms if chosen.rescue else ())
+    bump = 0
+    if bump_above is not None:
+        bump = MARGIN + max(0, bump_above - result.revision)
+        result = replace(write_compacted(result, into / "bumped.db", bump), etcd_version=wrote)
     quota, tried_with = find_quota(result, alarms), ""
     notes += describe_alarms(alarms, quota)
     if etcd and not etcd.is_older_than(wrote):
         etcd.try_out(result)
         tried_with = etcd.version
-    return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota)
+    return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota, bump)
 
 
 def clear_alarms(result: Snapshot, into: Path) -> tuple[Snapshot, set[str]]:

@@ -13,9 +13,9 @@ from requorum.facts.state.api import Hash
 from requorum.plugin.steps.step import note
 from requorum.problems import Problem
 from requorum.remote import temp_directory
+from requorum.salvage.compaction import compact_snapshot
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.shell import PodShell
-from requorum.statefulset.data.compaction import compact_snapshot
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.login import read_login
 from requorum.statefulset.data.sandbox import PodSandbox

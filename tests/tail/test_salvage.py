@@ -34,7 +34,7 @@ NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.
 AS_NOBODY = f"""import os, sys, encodings.ascii
 import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.procedures.restore.salvage.history
-import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump
+import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump, requorum.facts.deployment.offline
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
 import requorum.salvage.inspection.output, requorum.salvage.inspection.prediction, encodings.unicode_escape
 from requorum.cli import main
@@ -166,6 +166,32 @@ def test_etcd_serves_every_key_from_a_damaged_wal(home: Home, tmp_path: Path) ->
         assert keys_of(member) == home.keys
         with pytest.raises(ValueError, match="user name is empty"):
             member.client().call("kv/range", key=b64(b"a"))
+
+
+@pytest.mark.always
+def test_a_bump_inside_the_snapshot_survives_a_plain_restore(home: Home, tmp_path: Path) -> None:
+    assert "--bump " in home.run("salvage data -o early.db --bump --to-revision 20")["next"][0]
+    found = home.run("salvage damaged -o bumped.db --bump --etcd ./etcd")
+    assert (found["exit"], found["bump"]) == (0, 0)
+    assert found["bumped"] >= 10**9
+    assert home.run("inspect bumped.db")["exit"] == 0
+    with restored(home.etcd, home.path / "bumped.db", tmp_path) as member:
+        assert keys_of(member) == home.keys
+        written = json.loads(etcdctl(member, "--user=root:secret", "put", "a", "b", "-w", "json"))
+        assert written["header"]["revision"] == found["bumped"] + 63
+        with pytest.raises(subprocess.CalledProcessError):
+            etcdctl(member, "--user=root:secret", "get", "a", "--rev=62")
+
+
+def test_the_data_of_k3s_gets_its_own_restore(home: Home, tmp_path: Path) -> None:
+    with restored(home.etcd, home.path / "old.db", tmp_path) as member:
+        etcdctl(member, "put", "/bootstrap/0123456789ab", "encrypted")
+        etcdctl(member, "snapshot", "save", f"{home.path}/k3s.db")
+    os.chown(home.path / "k3s.db", NOBODY, NOBODY)
+    [advice] = home.run("salvage k3s.db -o for-k3s.db")["next"]
+    assert "--cluster-reset-restore-path" in advice
+    assert "`--bump`" in advice
+    assert "snapshot restore" not in advice
 
 
 def test_inspect_advises_a_bump_for_kubernetes(home: Home) -> None:

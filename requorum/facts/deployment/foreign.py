@@ -16,12 +16,11 @@ from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
 from requorum.facts.containers.docker import ENGINE, Container, is_member_command, members
+from requorum.facts.deployment import distributions
 from requorum.facts.deployment.discovery import MEMBER_NAME, Discovered
-from requorum.facts.deployment.offline import GUIDE, advise_salvage, find_data_dir
+from requorum.facts.deployment.offline import advise_salvage, find_data_dir
 from requorum.problems import Problem
 
-_DISTRIBUTIONS = {"k3s": ("k3s", "k3s.service"), "rke2": ("RKE2", "rke2-server.service")}
-"""The name and the server's unit of each distribution of Kubernetes, by its program."""
 _ORCHESTRATORS = {
     "io.rancher.rke.container.name": (
         "RKE",
@@ -47,15 +46,7 @@ _DIRECTLY = (
 
 
 COMMAND = rf"""#: look for an etcd that another tool manages
-for unit in {" ".join(unit for _, unit in _DISTRIBUTIONS.values())}; do
-  name=${{unit%%[-.]*}}
-  for path in /var/lib/rancher/$name/server/db/etcd/member /etc/systemd/system/$unit /usr/{{local/,}}lib/systemd/system/$unit; do
-    [ ! -e $path ] || echo "$name=$path"
-  done
-  root=$(grep -hsv '^\s*#' /etc/rancher/$name/config.yaml{{,.d/*.yaml}} /etc/systemd/system/$unit{{,.d/*.conf}} |
-    tr -d "\"'\\\\" | tr '\n' ' ' | grep -oE '(^|\s)(data-dir:|--data-dir|-d)[=[:space:]]+/\S+' | tail -n 1)
-  [ -z "$root" ] || echo "$name-root=/${{root#*/}}"
-done
+{distributions.COMMAND}
 # A StatefulSet's pod has a number. A static pod's UID has no hyphens. On kubeadm's control plane, its own etcd is meant.
 [ -e /etc/kubernetes/pki/etcd ] || for path in /var/log/pods/*-[0-9]{{,[0-9]}}_*-*/etcd; do
   name=${{path%/etcd}}; name=${{name##*/}}; path=/var/lib/kubelet/pods/${{name##*_}}
@@ -123,8 +114,8 @@ def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
     for key, _, value in (line.partition("=") for line in output.splitlines()):
         traces.setdefault(key, []).append(value)
     containers = likely_members(found)
-    if program := next((one for one in _DISTRIBUTIONS if one in traces), ""):
-        return _distribution(host, program, traces[program], *traces.get(f"{program}-root", ()))
+    if problem := distributions.find_distribution(host, traces):
+        return problem
     for label, (name, tool) in _ORCHESTRATORS.items():
         if managed := [one for one in containers if label in one.labels]:
             remedy = f"{tool}\n{_advise_salvage(managed)}"
@@ -146,24 +137,6 @@ def _listed(containers: Sequence[Container]) -> str:
     return "; ".join(
         f"{one.name} (image {one.created.image}, {'Docker is stopped' if one.status == 'unknown' else one.status})"
         for one in containers
-    )
-
-
-def _distribution(host: str, program: str, paths: Sequence[str], root: str = "") -> Problem:
-    """Return the refusal of k3s or RKE2. The guide has the restore, whose commands are unsafe without their conditions."""
-    server_dir = posixpath.join(root or f"/var/lib/rancher/{program}", "server")
-    name, unit = _DISTRIBUTIONS[program]
-    leftover = " Its etcd keeps running, so end that process too." if program == "rke2" else ""
-    return Problem(
-        "etcd-managed-elsewhere",
-        host,
-        f"This is a server of {name}, which manages its own etcd. It has {' and '.join(paths)}.",
-        f"To recover it, stop {unit} on every server.{leftover} Then copy each server's data:\n"
-        f'  tar -czf "etcd-$(hostname).tar.gz" -C {shlex.quote(server_dir)} db/etcd token\n'
-        f"Make a snapshot from all the copies:\n  {invocation.subcommand('salvage etcd-*.tar.gz -o snapshot.db')}\n"
-        f"Restore it with `{program} server --cluster-reset`, following every step in {GUIDE}. "
-        "A server that has neither data nor `server:` in its configuration bootstraps a second, empty cluster.\n"
-        f"If {name} uses an external etcd, run Requorum on the hosts where that etcd is installed.",
     )
 
 

@@ -13,6 +13,7 @@ from requorum.etcd.config.model import host_path
 from requorum.etcd.config.values import parse_flags
 
 GUIDE = "docs/guides/files.md"
+DISTRIBUTIONS_GUIDE = "docs/guides/k3s.md"
 _UNKNOWN = "DATA_DIR"
 
 
@@ -29,12 +30,21 @@ def advise_salvage(*paths: str) -> str:
     )
 
 
+def describe_reset(program: str) -> str:
+    """Return how k3s or RKE2 restores a snapshot."""
+    return (
+        f"Restore it on one server with `{program} server --cluster-reset --cluster-reset-restore-path=SNAPSHOT`, "
+        f"following every step in {DISTRIBUTIONS_GUIDE}. "
+        "A server that has neither data nor `server:` in its configuration bootstraps a second, empty cluster."
+    )
+
+
 def advise_talos(address: str) -> str:
     """Return the advice for a host without SSH. Talos has none, so it cannot be recognized."""
     return (
-        f"If the host runs Talos, which has no SSH, make a snapshot from a copy of its data ({GUIDE}):\n"
+        f"If the host runs Talos, which has no SSH, make a snapshot from a copy of its data ({DISTRIBUTIONS_GUIDE}):\n"
         f"  talosctl -n {shlex.quote(address)} copy /var/lib/etcd etcd-data\n"
-        f"  {salvage_command('etcd-data')}"
+        f"  {salvage_command('etcd-data')} --bump"
     )
 
 

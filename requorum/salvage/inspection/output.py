@@ -113,7 +113,8 @@ def advise(
             repair = "inspect copies of all members together, replace the member whose data differs"
         text = (
             f"The alarm makes etcd refuse writes, and a restore keeps it. If the cluster still has quorum, {repair}, "
-            "and then run `etcdctl alarm disarm`. Otherwise, make a snapshot without the alarm:"
+            "and then run `etcdctl alarm disarm`. For k3s, RKE2 and Talos, see docs/guides/k3s.md instead. "
+            "Without quorum, make a snapshot without the alarm:"
         )
         return text, [salvage()]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
@@ -162,7 +163,8 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     etcdctl = 'ETCDCTL_API=3 etcdctl --endpoints="${RESTORED:?}" --command-timeout=10m'
     yield Step(
         f"If the old quota is well above {size(usage.size)}, you can keep it and drop the history instead. "
-        "Start etcd, set RESTORED to the client URLs of all restored members, with commas between them, and run "
+        "Without etcdctl, add `--bump` to the salvage, which also raises the revision. Otherwise, "
+        "start etcd, set RESTORED to the client URLs of all restored members, with commas between them, and run "
         "these with your TLS options. Continue if the revision has already been compacted.",
         [f"{etcdctl} compaction --physical {db.revision}", f"{etcdctl} defrag", f"{etcdctl} alarm disarm"],
     )

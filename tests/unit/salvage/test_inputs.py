@@ -184,6 +184,14 @@ def test_bad_input_is_named():
         assert text in refused(name).summary
 
 
+def test_a_path_without_data_is_named_and_does_not_block_the_others():
+    write({"emptied.tar": tar({"token": b"secret"}), "full.tar": tar(MEMBER)})
+    with open_inputs([Path("emptied.tar"), Path("full.tar")]) as [member]:
+        assert member.notes == ("Left out: emptied.tar contains no etcd database, snapshot or WAL.",)
+    with pytest.raises(SnapshotError, match="does not exist"), open_inputs([Path("mistyped.tar"), Path("full.tar")]):
+        pass
+
+
 def test_files_in_use_are_refused():
     write(MEMBER)
     with open("member/snap/db", "rb") as file:

@@ -10,7 +10,7 @@ import pytest
 
 from requorum.etcd.config.compose.project import Created
 from requorum.facts.deployment.foreign import check_command
-from requorum.facts.deployment.offline import GUIDE, find_data_dir
+from requorum.facts.deployment.offline import DISTRIBUTIONS_GUIDE, find_data_dir
 from requorum.init.draft import DraftHost
 from requorum.init.errors import MemberListError
 from requorum.init.from_host import draft_from_host
@@ -65,28 +65,50 @@ def assert_named(host: FakeSystemdHost, code: str, found: str, tool: str) -> Non
 )
 def test_distribution_is_named(host: FakeSystemdHost, program: str, path: str, has_package: bool) -> None:
     host.write({path: "", **({VENDOR: DEBIAN, DEFAULT: ""} if has_package else {})})
-    assert_named(host, "etcd-managed-elsewhere", path, f"`{program} server --cluster-reset`")
+    assert_named(
+        host, "etcd-managed-elsewhere", path, f"`{program} server --cluster-reset --cluster-reset-restore-path="
+    )
     remedy = error_on(host).problem.remedy
     commands = [line.strip() for line in remedy.splitlines() if line.startswith("  ")]
     assert commands == [
-        f'tar -czf "etcd-$(hostname).tar.gz" -C /var/lib/rancher/{program}/server db/etcd token',
-        "requorum salvage etcd-*.tar.gz -o snapshot.db",
+        '(umask 077; tar --ignore-failed-read -czf "etcd-$(hostname).tar.gz" '
+        f"-C /var/lib/rancher/{program}/server db/etcd db/snapshots token)",
+        "requorum salvage etcd-*.tar.gz -o snapshot.db --bump",
     ], "a reset must not be offered for pasting before the data is copied and `server:` is checked"
-    assert all(command.replace(program, "k3s") in (ROOT / GUIDE).read_text() for command in commands)
+    assert all(command.replace(program, "k3s") in (ROOT / DISTRIBUTIONS_GUIDE).read_text() for command in commands)
     assert "second, empty cluster" in remedy
+    assert remedy.index("rejoin") < remedy.index("on every server")
     assert ("etcd keeps running" in remedy) == (program == "rke2")
 
 
 @pytest.mark.parametrize(
     "files",
     [
+        {f"{SYSTEM}/k3s.service.env": "K3S_TOKEN=hush\nK3S_DATA_DIR='/big/k3s'\n"},
+        {f"{SYSTEM}/k3s.service.env": "K3S_DATA_DIR=/old\n", "/etc/rancher/k3s/config.yaml": "data-dir: /big/k3s\n"},
         {"/etc/rancher/k3s/config.yaml": 'data-dir: "/big/k3s/"\n# data-dir: /old\n'},
         {f"{SYSTEM}/k3s.service": unit("ExecStart=/bin/k3s \\\n  server \\\n\t'--data-dir' \\\n\t'/big/k3s'")},
     ],
 )
 def test_copy_follows_a_distributions_data_directory(host: FakeSystemdHost, files: dict[str, str]) -> None:
     host.write({f"{SYSTEM}/k3s.service": "", **files})
-    assert_named(host, "etcd-managed-elsewhere", "k3s", " -C /big/k3s/server db/etcd token\n")
+    assert_named(host, "etcd-managed-elsewhere", "k3s", " -C /big/k3s/server db/etcd ")
+
+
+def test_sqlite_is_not_called_etcd(host: FakeSystemdHost) -> None:
+    host.write({f"{SYSTEM}/k3s.service": "", "/var/lib/rancher/k3s/server/db/state.db": ""})
+    assert_named(host, "etcd-not-found", "SQLite", "Do not use")
+    host.write({"/etc/rancher/k3s/config.yaml": "cluster-init: true\n"})
+    assert error_on(host).problem.code == "etcd-managed-elsewhere"
+
+
+def test_an_agent_is_not_called_a_server(host: FakeSystemdHost) -> None:
+    host.write(
+        {"/usr/lib/systemd/system/rke2-server.service": "", "/var/lib/rancher/rke2/agent/kubelet.kubeconfig": ""}
+    )
+    assert_named(host, "etcd-not-found", "an agent of RKE2", "on the servers")
+    host.write({"/var/lib/rancher/rke2/server/tls/server-ca.crt": ""})
+    assert error_on(host).problem.code == "etcd-managed-elsewhere"
 
 
 def test_stateful_set_is_named_except_on_a_control_plane(host: FakeSystemdHost) -> None:

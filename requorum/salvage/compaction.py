@@ -1,10 +1,11 @@
-"""Drop the old revisions of a snapshot, so that the members start below their quota.
+"""Drop the old revisions of a snapshot, so that the members start below their quota, or at a bumped revision.
 
-Invariant: the result has the same keys, values, leases and revision, and the members' own etcd has loaded it.
+Invariant: the result has the same keys, values and leases.
 """
 
 from __future__ import annotations
 
+from itertools import zip_longest
 from pathlib import Path
 
 from requorum import progress
@@ -14,7 +15,6 @@ from requorum.remote import temp_directory
 from requorum.salvage.local_etcd import LocalSandbox
 from requorum.salvage.output import OutputError, write_output
 from requorum.salvage.rescue.bolt_writer import write_database
-from requorum.statefulset.data.snapshot import digest_keys
 
 
 def compact_snapshot(snapshot: Snapshot, sandbox: LocalSandbox) -> Snapshot:
@@ -28,9 +28,12 @@ def compact_snapshot(snapshot: Snapshot, sandbox: LocalSandbox) -> Snapshot:
     return read_file(path, path.name, is_predicted=True)
 
 
-def write_compacted(snapshot: Snapshot, path: Path) -> Snapshot:
-    """Write and verify a copy that has only the newest record of each key. Raises SnapshotError and OutputError."""
-    revision = snapshot.revision
+def write_compacted(snapshot: Snapshot, path: Path, bump: int = 0) -> Snapshot:
+    """Write and verify a copy that has only the newest record of each key. Raises SnapshotError and OutputError.
+
+    `bump` is added to the revision of the compaction, to which etcd raises its own revision when it starts.
+    """
+    revision = snapshot.revision + bump
     mark = revision.to_bytes(8, "big") + b"_" + bytes(8)
     with open_store(snapshot) as store, progress.task("Compact the snapshot"):
         buckets = store.contents()
@@ -40,6 +43,11 @@ def write_compacted(snapshot: Snapshot, path: Path) -> Snapshot:
         except OSError as error:
             raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
     compacted = read_file(path, path.name, is_predicted=True)
-    if compacted.revision != revision or digest_keys(compacted, revision) != digest_keys(snapshot, revision):
+    if compacted.revision != revision or not _has_same_keys(compacted, snapshot):
         raise damaged(path.name, "it does not have the keys that it had before the compaction")
     return compacted
+
+
+def _has_same_keys(copy: Snapshot, original: Snapshot) -> bool:
+    with open_store(copy) as copied, open_store(original) as store:
+        return all(left == right for left, right in zip_longest(copied.between(), store.between()))
