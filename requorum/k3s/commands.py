@@ -18,8 +18,7 @@ from requorum.diagnosis.preflight.capacity import NOSPACE, can_keep_history, sug
 from requorum.diagnosis.wording import command, lines, member_names
 from requorum.etcd.versions import release_of
 from requorum.inventory import Inventory
-from requorum.k3s.copies import ASIDE_PREFIX
-from requorum.k3s.facts import RESET_DONE, Server, Survey, name_node
+from requorum.k3s.facts import ASIDE_PREFIX, RESET_DONE, Server, Survey, name_node
 from requorum.k3s.settings import QUOTA
 from requorum.k3s.work import Salvage, Work
 from requorum.parsing.urls import host_of

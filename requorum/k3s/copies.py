@@ -20,15 +20,13 @@ from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
-from requorum.k3s.facts import Server, Survey, call, survey_servers
+from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, call, survey_servers
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
 from requorum.remote.client import BULK_BYTES
 from requorum.salvage.inputs import Input, open_inputs
 from requorum.salvage.inspection.member import Inspection, inspect_input
 
-ASIDE_PREFIX = "requorum-"
-"""Begins the name of the directory into which the printed commands move old data."""
 _REPLACED = re.compile(rf"/db/({ASIDE_PREFIX}|etcd-old-)")
 _TRANSFER_SECONDS = 3600
 

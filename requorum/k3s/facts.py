@@ -32,6 +32,8 @@ SETTLE_SECONDS = 20
 """How long a server that has just started gets to serve."""
 RESET_DONE = "restart without --cluster-reset flag now"
 """Only this line shows that a reset has succeeded. One that is interrupted exits with 0 too."""
+ASIDE_PREFIX = "requorum-"
+"""Begins the names of what the printed commands leave in `db`: the old data, and the log of a restore."""
 BOOTSTRAP_PREFIX = b"/bootstrap/"
 _NO_ANSWER = ("7", "28", "52", "55", "56")
 """The exit codes of curl for a port that refuses, ignores or drops a connection."""
@@ -116,7 +118,7 @@ class Server:
         return bool(url) and host_of(url) in (*other.addresses, other.ssh_address)
 
     def locate_reset_log(self, snapshot_sha256: str) -> str:
-        return posixpath.join(self.settings.server_dir, f"db/requorum-{snapshot_sha256[:12]}.log")
+        return posixpath.join(self.settings.server_dir, f"db/{ASIDE_PREFIX}{snapshot_sha256[:12]}.log")
 
     @property
     def accepted_token(self) -> Token | None:
@@ -167,8 +169,8 @@ def survey_servers(remotes: Mapping[str, Remote], inventory: Inventory) -> Surve
 def read_server(remote: Remote, program: str, unit: str) -> Server:
     """Raises SettingsError and RemoteError."""
     settings = read_settings(remote, program, unit)
-    command = harmless(call("describe_server", settings.server_dir, settings.unit, settings.program, RESET_DONE))
-    server = _parse_server(remote, settings, remote.run(command).stdout)
+    command = call("describe_server", settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX)
+    server = _parse_server(remote, settings, remote.run(harmless(command)).stdout)
     if server.is_running and server.has_data:
         return _with_answers(server, remote.run(call("ask_status", settings.server_dir, server.gateway)).stdout)
     return server

@@ -9,8 +9,9 @@ ask() {
 }
 
 # $1 is the server directory, $2 the unit, $3 the program, and $4 what a successful reset logs.
+# $5 begins the names of old data and of the logs of restores.
 describe_server() {
-    local dir=$1 unit=$2 program=$3 path main number=1
+    local dir=$1 unit=$2 program=$3 prefix=$5 path main number=1
     main=$(systemctl show "$unit" -p ActiveState -p SubState -p MainPID)
     echo "$main"
     main=$(sed -n 's/^MainPID=//p' <<< "$main")
@@ -26,9 +27,9 @@ describe_server() {
     for path in "$dir" "$dir/db" "$dir/db/etcd"; do
         [ ! -L "$path" ] || [ -e "$path" ] || echo "unmounted=$(readlink -m "$path")//"
     done
-    while [ -e "$dir/db/requorum-$number" ]; do number=$((number + 1)); done
+    while [ -e "$dir/db/$prefix$number" ]; do number=$((number + 1)); done
     echo "aside=$number"
-    grep -lsF -- "$4" "$dir"/db/requorum-*.log | sed 's/^/reset=/'
+    grep -lsF -- "$4" "$dir/db/$prefix"*.log | sed 's/^/reset=/'
     echo "unmounted=$(unmounted "$dir/db/etcd")"
     echo "free=$(df -P -B1 "$dir/db" 2>/dev/null | awk 'NR == 2 {print $4}')"
     grep -sE '^(listen-peer-urls|listen-client(-http)?-urls|quota-backend-bytes):' "$dir/db/etcd/config" |
