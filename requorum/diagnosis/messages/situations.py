@@ -84,9 +84,9 @@ SITUATIONS = (
         _FAILS, (*messages.READ_ONLY, "input/output error", "structure needs cleaning"),
     ),
     Situation(
-        "no-access", "etcd cannot access its files", ("open ...: permission denied",),
+        "no-access", "etcd cannot access its files", ("cannot access data directory", "open ...: permission denied"),
         "The files may belong to another user, as after a restore as root. Requorum can correct the owner of the data. "
-        "Check the owner of certificates and the SELinux labels yourself.",
+        "Check the owner of an empty volume, the owner of certificates and the SELinux labels yourself.",
         "repairs.md#stopped-members",
         (
             *_each_with(messages.NO_ACCESS, "open", "mkdir", "chmod", "stat", "directory", "member/snap", "member/wal"),
@@ -340,8 +340,8 @@ SITUATIONS = (
     ),
     Situation(
         "timeouts", "Requests time out", ("request timed out", "context deadline exceeded"),
-        "This is a consequence. The cluster may have lost quorum or be overloaded, or the client may have the wrong "
-        "endpoint or certificate. The plan examines the members. Their own logs usually name the cause.",
+        "This is a consequence. A member may be down or overloaded, or the cluster may have lost quorum. The client may "
+        "also have the wrong endpoint or certificate. The plan examines the members. Their own logs usually name the cause.",
         _VERDICT,
         (
             "request timed out", "deadline exceeded", "DeadlineExceeded", "etcdserver: leader changed",
