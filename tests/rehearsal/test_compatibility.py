@@ -48,7 +48,7 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.test_bump import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.test_full_quota import out_of_space
 from tests.rehearsal.test_replace_members import tear_a_page
-from tests.releases import FIFTH, FIRST, FOURTH, SECOND, SEVENTH, THIRD
+from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, SECOND, SEVENTH, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -60,7 +60,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@sampled(FIRST, SEVENTH)
+@sampled(FIRST, EIGHTH)
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -86,7 +86,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, always=SEVENTH)
+@sampled(FIRST, always=EIGHTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -103,7 +103,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIRST, SEVENTH)
+@sampled(FIRST, EIGHTH)
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -126,7 +126,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@sampled(SECOND, SEVENTH, since=SECOND)
+@sampled(SECOND, EIGHTH, since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -204,7 +204,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(SEVENTH, since=FOURTH)
+@sampled(EIGHTH, since=FOURTH)
 def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -231,7 +231,7 @@ def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Rel
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(SEVENTH, since=FOURTH)
+@sampled(EIGHTH, since=FOURTH)
 def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     """After the compaction, the old keys must come from the snapshot that the release saved."""
     original, host = fill(lab3), lab3.hosts[0]
@@ -248,7 +248,7 @@ def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(SEVENTH, since=FOURTH)
+@sampled(EIGHTH, since=FOURTH)
 def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = with_damaged_pages(lab3)
     before = lab3.checksums()
@@ -322,7 +322,7 @@ def test_an_undelete_starts_the_controller_manager_that_the_release_stopped(labs
     assert leftovers(lab, [host]) == []
 
 
-@sampled(SEVENTH, since=SEVENTH)
+@sampled(EIGHTH, since=SEVENTH)
 @pytest.mark.parametrize("topology", ["docker-run", pytest.param("supervisord", marks=pytest.mark.full)])
 def test_a_data_only_recovery_that_the_release_began_is_aborted_or_resumed(
     labs: Labs, release: Release, tmp_path: Path, topology: str

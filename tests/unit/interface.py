@@ -26,10 +26,14 @@ from requorum.cli.commands import build_parser
 from requorum.cli.parser import USAGE_ERROR
 from requorum.inventory import hints
 from requorum.inventory import statefulset as statefulset_inventory
+from requorum.k3s import api as k3s_api
 from requorum.plugin import fixtures, hooks, outcome
 from requorum.statefulset import api as statefulset_api
 from tests.releases import PROJECT
 from tests.unit.docs.test_step_table import DIRECTORIES, names_of
+
+APIS = {"": api, "statefulset ": statefulset_api, "k3s ": k3s_api}
+"""The modules that steps import, by the prefix of their two parts in a recorded file."""
 
 
 def interface() -> dict[str, Any]:
@@ -45,12 +49,11 @@ def interface() -> dict[str, Any]:
             r"^### ([a-z0-9-]+)$", (PROJECT / "docs/reference/problems.md").read_text("utf-8"), re.M
         ),
         "summary.json": _summary_fields(),
-        "api": _api_names(api),
-        "statefulset api": _api_names(statefulset_api),
+        **{f"{prefix}api": _api_names(module) for prefix, module in APIS.items()},
         "fixtures": [name for name, value in vars(fixtures).items() if type(value).__module__ == "_pytest.fixtures"],
         "steps": [f"{place} {number} {name}" for place in DIRECTORIES for number, name in names_of(place).items()],
     }
-    signatures = {"signatures": _signatures(api), "statefulset signatures": _signatures(statefulset_api)}
+    signatures = {f"{prefix}signatures": _signatures(module) for prefix, module in APIS.items()}
     return {part: sorted(set(entries)) for part, entries in parts.items()} | signatures
 
 

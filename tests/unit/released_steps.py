@@ -37,6 +37,7 @@ UNANNOTATED = {
     "Run.ansible": "requorum.platforms.ansible.facts.AnsibleFile",
     "Run.inventory": "requorum.inventory.Inventory",
     "Run.undoing": "requorum._compat._Undoing",
+    "Servers.run": "requorum.k3s.run.K3sRun",
     "Starter.members": list[EtcdMember],
     "StatefulSet.operations": "requorum.statefulset.operations.Operations",
     "StatefulSet.run": "requorum.statefulset.run.StatefulSetRun",
@@ -267,6 +268,8 @@ class Checker(ast.NodeVisitor):
             element = element_of(arguments[0]).type
             self._check_argument(node, keywords.get("key"), Callable[[element], Any])
             return Instance(list[element])
+        if called is set:
+            return Instance(set)
         if called is closing:
             return arguments[0]
         if called is replace:

@@ -26,12 +26,13 @@ import pytest
 
 from requorum import _compat, api
 from requorum.engine.roles import LocalRole
+from requorum.k3s.api import On as OnK3s
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.statefulset.api import On
-from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SEVENTH, SIXTH, THIRD, check_out
+from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SEVENTH, SIXTH, THIRD, check_out
 from tests.unit.released_steps import Checker
 
-COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159, SIXTH: 193, SEVENTH: 202}
+COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159, SIXTH: 193, SEVENTH: 202, EIGHTH: 212}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 
@@ -119,7 +120,7 @@ def check_roles_and_fixtures(directory: Path) -> None:
     for path in directory.rglob("test_*.py"):
         for function in vars(load(path)).values():
             if step := getattr(function, ATTRIBUTE, None):
-                assert isinstance(step.on, (LocalRole, On)) or api.Role(step.on)
+                assert isinstance(step.on, (LocalRole, On, OnK3s)) or api.Role(step.on)
                 assert set(inspect.signature(function).parameters) <= fixtures, step
 
 

@@ -10,11 +10,9 @@ from typing import Any
 
 import pytest
 
-from requorum import api
 from requorum.inventory import load
-from requorum.statefulset import api as statefulset_api
 from tests.releases import RELEASES, check_out
-from tests.unit.interface import accepts_old_calls, interface, parameters_of
+from tests.unit.interface import APIS, accepts_old_calls, interface, parameters_of
 
 
 @pytest.fixture(params=RELEASES[1:])
@@ -24,15 +22,16 @@ def recorded(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 def test_nothing_is_removed_or_renumbered(recorded: dict[str, Any]) -> None:
     today = interface()
-    parts = sorted(recorded.keys() - {"api", "signatures", "statefulset api", "statefulset signatures"})
+    parts = [part for part in sorted(recorded) if not part.endswith(("api", "signatures"))]
     assert all(recorded[part] for part in parts)
     assert [f"{part}: {entry}" for part in parts for entry in recorded[part] if entry not in today[part]] == []
 
 
 def test_the_api_has_its_names_and_accepts_the_same_calls(recorded: dict[str, Any]) -> None:
-    assert_compatible(api, recorded["api"], recorded["signatures"])
-    if "statefulset api" in recorded:
-        assert_compatible(statefulset_api, recorded["statefulset api"], recorded["statefulset signatures"])
+    assert "api" in recorded
+    for prefix, module in APIS.items():
+        if f"{prefix}api" in recorded:
+            assert_compatible(module, recorded[f"{prefix}api"], recorded[f"{prefix}signatures"])
 
 
 def assert_compatible(module: ModuleType, names: list[str], signatures: dict[str, str]) -> None:
