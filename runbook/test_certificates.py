@@ -48,8 +48,10 @@ def test_issue_certificates(host: Host, authority: Authority) -> None:
 
 
 @step(58, "Remove the certificate requests", on=Role.HAS_CERTIFICATE_REQUESTS, when=ACTS, stage="5 rejoin")
-def test_remove_certificate_requests(host: Host) -> None:
+def test_remove_certificate_requests(host: Host, authority: Authority) -> None:
     """Remove the requests and the second copy of the keys. Certificates that were replaced are kept."""
+    with precondition("a client that trusts only the root CA does not reject the new certificates", after=39):
+        assert authority.check_trusted(host.etcd) == []
     with action("remove the directory of the requests") as executor:
         executor.apply(operations.certificates.remove_requests(host.facts))
     with postcondition("the directory is gone"):

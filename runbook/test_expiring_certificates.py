@@ -36,18 +36,18 @@ def test_renew_certificates(host: Host, cluster: Cluster, authority: Authority) 
             wait_until_healthy(cluster.member(name))
     with precondition("the member's ports show which certificates it presents", after=30.8):
         assert authority.check_reachable(host.etcd) == []
-    with action(
-        "issue new certificates, and restart etcd if it cannot see them", otherwise=host.etcd.log_advice
-    ) as executor:
+    advice = authority.renewal_advice(host.etcd)
+    with action("issue new certificates, and restart etcd if it cannot see them", otherwise=advice) as executor:
         if authority.is_renewing(host.etcd):  # An interrupted run may have installed them.
             authority.issue(executor, host.etcd)
         if needs_restart(host.facts) and authority.check_served(host.etcd):
             executor.apply([*operations.etcd.stop(host.facts), *operations.etcd.start_without_quorum(host.facts)])
-    with postcondition("the certificates are valid, and match the host and their keys"):
+    with postcondition("the certificates are valid, and match the host and their keys", otherwise=advice):
         wait_for(lambda: authority.faults_now(host.etcd), [], timeout=30)
-    with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+    with postcondition("the member serves a linearizable read", otherwise=advice):
         wait_until_healthy(host.etcd)
-    with postcondition("the member presents its new certificates", otherwise=host.etcd.log_advice):
+    advice = authority.renewal_advice(host.etcd, may_abort=False)
+    with postcondition("a client that trusts only the root CA accepts the new certificates", otherwise=advice):
         wait_for(lambda: authority.check_served(host.etcd), [], timeout=30)
     if others := [name for name in cluster.diagnosis.members if name != host.name]:
         with postcondition("another member accepts the new peer certificate"):  # Open connections would hide a refusal.

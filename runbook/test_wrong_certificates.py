@@ -90,13 +90,15 @@ def test_start_before_restarts(cluster: Cluster) -> None:
 
 
 @step(30.75, "Restart etcd with the new certificates", on=old_files_in_use, when=QUORUM)
-def test_restart_with_certificates(host: Host, cluster: Cluster) -> None:
+def test_restart_with_certificates(host: Host, cluster: Cluster, authority: Authority) -> None:
     """etcd keeps seeing a file that is mounted by itself, or that systemd has copied as a credential."""
     with action("restart etcd", otherwise=host.etcd.log_advice) as executor:
         executor.apply([*operations.etcd.stop(host.facts), *operations.etcd.start_without_quorum(host.facts)])
     if CertificateRepair(cluster.run).can_serve_after_restart(host.name):
         with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
             wait_until_healthy(host.etcd)
+        with postcondition("a client that trusts only the root CA does not reject the new certificates"):
+            assert authority.check_trusted(host.etcd) == []
 
 
 @step(30.85, "Save a snapshot now that etcd responds", on=unresponsive_survivor, when=QUORUM)

@@ -168,7 +168,7 @@ def place(programs, tmp_path):
 def test_a_certificate_from_the_installers_ca_is_installed(place):
     prepare_signed(place)
     assert install().do(place.shell)
-    assert place.read(CERT) == place.read(f"{ca.ISSUED}/01.pem")
+    assert place.read(CERT) == "".join(place.read(f"{ca.ISSUED}/01.pem").partition("-----BEGIN")[1:])
 
 
 @pytest.mark.parametrize("signer", ["root", "other"])

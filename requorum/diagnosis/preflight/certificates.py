@@ -1,8 +1,8 @@
 """Decide which hosts need new certificates, what is in them, and what prevents that.
 
-New certificates match those of the installer that created the CA (see `requorum.facts.pki.ca`). The CN is the host's name and
-the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf. On a kubeadm node the CN is
-the member's name, the SAN has the loopback names for the API server, and the node's client certificates are issued too.
+A replacement keeps what the old certificate had (see `certificate_contents`). Any other matches those of the installer
+that created the CA (see `requorum.facts.pki.ca`): the CN is the host's name, and the SAN lists its addresses and names.
+On a kubeadm node the CN is the member's name, the SAN has the loopback names, and the client certificates are issued too.
 """
 
 from __future__ import annotations
@@ -14,9 +14,26 @@ from datetime import timedelta
 from urllib.parse import urlsplit
 
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
 
-from requorum.diagnosis.preflight.clocks import TOLERANCE_SECONDS, clock_advice
+from requorum.diagnosis.preflight.certificate_contents import (
+    Content,
+    add_chain,
+    common_name_of,
+    plan_content,
+    san_entries,
+)
+from requorum.diagnosis.preflight.certificate_files import (
+    begun_kinds,
+    bundle_of,
+    chain_in_file,
+    configured_kinds,
+    is_trusted,
+    kinds_sharing_files,
+    paths_of,
+    trust_of,
+)
+from requorum.diagnosis.preflight.certificate_guards import check_replaceable
+from requorum.diagnosis.preflight.clocks import TOLERANCE_SECONDS, check_clock, clock_advice
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
@@ -24,7 +41,7 @@ from requorum.facts.pki.ca import CaKey, certificates_of, is_valid, public_pem
 from requorum.facts.pki.certificates import (
     PAIRS,
     CertificateFile,
-    is_address,
+    has_issued,
     matches_name,
     names_in,
     renewal_advice,
@@ -33,16 +50,16 @@ from requorum.facts.pki.certificates import (
     trusted_by,
     validity_problem,
 )
+from requorum.facts.pki.chains import Trust, as_pem, end_of, is_same_authority
 from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
-from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
 MAX_COMMON_NAME = 64
 """The longest CN, in characters (X.520, ub-common-name)."""
 
-_SAFE_NAME = re.compile(r"[A-Za-z0-9.:*_-]+")
-_FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
+_SAFE_NAME = re.compile(r"(DNS|IP):[A-Za-z0-9.:*_-]+|(URI|email):.*")
+"""The guards have checked the URIs and email addresses, which come only from old certificates."""
 
 
 REPAIR = "certificates"
@@ -57,6 +74,8 @@ class Signer:
     certificate: x509.Certificate
     key: str = ""
     """The path of the key; empty for the CA in `ca.FOLDER`, which has its own settings and database."""
+    chain: tuple[x509.Certificate, ...] = ()
+    """`certificate`, followed by the CAs above it."""
 
 
 @dataclass(frozen=True)
@@ -77,18 +96,18 @@ class CertificateOrder:
     """Why the certificates cannot be issued."""
     ca_keys: tuple[tuple[str, str, str], ...] = ()
     """The kind, the path of the CA's key and the CA's certificate, for each kind that the CA in `ca.FOLDER` does not sign."""
-    subjects: tuple[tuple[str, str, tuple[str, ...]], ...] = ()
-    """In a renewal: the kind, common name and SAN entries of each certificate, with what it keeps from the old one."""
+    contents: tuple[tuple[str, Content], ...] = ()
+    """What the certificate of each kind contains."""
+    is_renewal: bool = False
+    """A repair replaces the certificates, perhaps while etcd is running."""
 
-    @property
-    def is_renewal(self) -> bool:
-        """A repair replaces the certificates, perhaps while etcd is running."""
-        return bool(self.subjects)
+    def content(self, kind: str) -> Content:
+        return dict(self.contents).get(kind) or Content((("CN", self.common_name),), self.names)
 
     def subject(self, kind: str) -> tuple[str, tuple[str, ...]]:
         """Return the common name and the SAN entries of one certificate."""
-        new = (CLIENTS[kind], ()) if kind in CLIENTS else (self.common_name, self.names)
-        return next(((name, names) for one, name, names in self.subjects if one == kind), new)
+        content = self.content(kind)
+        return content.common_name, content.names
 
     def ca_key(self, kind: str) -> tuple[str, str] | None:
         """Return the path of the key that signs a kind, and that CA's certificate; None for the CA in `ca.FOLDER`."""
@@ -105,30 +124,6 @@ class Renewal:
     """The members whose certificates are renewed before they expire, one member at a time."""
     postponed: tuple[str, ...] = ()
     """Those of them that a resumed run leaves as they are, because their restart is no longer safe."""
-
-
-def configured_kinds(host: HostFacts) -> list[str]:
-    """Return those of `server` and `peer` that are in use, and whose certificate, key and CA bundle are all set."""
-    file = host.certificates.file
-    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
-
-
-def begun_kinds(host: HostFacts) -> set[str]:
-    """Return the kinds that an interrupted run has requested and not installed."""
-    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
-
-
-def paths_of(host: HostFacts, kind: str) -> tuple[str, str, str]:
-    """Return the paths of a certificate, its key and its CA bundle. One that is not set is empty."""
-
-    def path(setting: str) -> str:
-        file = host.certificates.file(setting)
-        return file.path if file else ""
-
-    if host.ca.kubeadm and kind in CLIENTS:
-        stem = host.ca.kubeadm.stem(kind)
-        return f"{stem}.crt", f"{stem}.key", path(PAIRS["server"].ca)
-    return path(PAIRS[kind].cert), path(PAIRS[kind].key), path(PAIRS[kind].ca)
 
 
 def certificate_orders(
@@ -176,34 +171,52 @@ def _order(
     signer, faults = find_cluster_signer(reached, survivor)
     if signer and host.name != survivor.name and host.certificates.file(PAIRS["server"].ca):
         # etcd itself needs no client certificate, so a node joins without them if no host can sign.
-        needed |= {*clients_to_issue(host, survivor.certificates.certificates_in(PAIRS["server"].ca), reissue=reissue)}
+        needed |= {*clients_to_issue(host, bundle_of(survivor, "server"), reissue=reissue)}
         needed |= begun_kinds(host) & CLIENTS.keys()
+    needed = {sharing for kind in needed for sharing in kinds_sharing_files(host, kind)}
     kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
     if not kinds:
         return None
-    own_kinds = [kind for kind in kinds if kind in PAIRS]
-    bundles, problems = _ca_bundles(host, survivor, signer.certificate if signer else None, own_kinds, reissue=reissue)
-    order = new_order(host, kinds, dict.fromkeys(kinds, signer) if signer else {}, client_names)
-    problems = [*([] if signer else [no_signer_problem(host, kinds, faults)]), *problems]
+    signers = dict.fromkeys(kinds, signer) if signer else {}
+    if host.move and all(_is_from_cluster(host, kind, survivor) for kind in kinds):
+        signers, faults = find_signers(host, kinds, reached)
+    bundles, problems = _ca_bundles(host, survivor, signers, kinds, reissue=reissue)
+    if not signers:
+        problems.insert(0, no_signer_problem(host, kinds, faults))
+    order = new_order(host, kinds, signers, {*client_names, *_names_to_keep(host)}, reached, survivor)
+    problems += check_replaceable(host, kinds, reached)
     return replace(order, trusted=tuple(bundles.items()), problems=(*problems, *check_order(order, reached)))
 
 
+def _is_from_cluster(host: HostFacts, kind: str, survivor: HostFacts) -> bool:
+    return is_trusted(host, kind) and bool(trusted_by(chain_in_file(host, kind), bundle_of(survivor, kind)))
+
+
 def new_order(
-    host: HostFacts, kinds: tuple[str, ...], signers: Mapping[str, Signer], client_names: Collection[str]
+    host: HostFacts,
+    kinds: tuple[str, ...],
+    signers: Mapping[str, Signer],
+    names: Collection[str],
+    reached: Mapping[str, HostFacts],
+    member: HostFacts,
 ) -> CertificateOrder:
+    """Return an order for certificates that cover `names` too. They inherit from old ones that `member` trusts."""
+    contents = []
+    for kind in kinds:
+        content = plan_content(host, kind, trust_of(member, kind, reached.values()), names, reached.values())
+        if kind in signers:
+            content = add_chain(content, chain_in_file(host, kind), signers[kind].chain)
+        contents.append((kind, content))
     return CertificateOrder(
         host=host.name,
         kinds=kinds,
         files=tuple(paths_of(host, kind) for kind in kinds),
         trusted=(),
-        authority=next((one.host for one in signers.values()), ""),
-        common_name=_common_name(host),
-        names=san_entries(host, {*client_names, *_names_to_keep(host)}),
-        ca_keys=tuple(
-            (kind, one.key, one.certificate.public_bytes(Encoding.PEM).decode())
-            for kind, one in signers.items()
-            if one.key
-        ),
+        authority=next((signer.host for signer in signers.values()), ""),
+        common_name=common_name_of(host),
+        names=san_entries(host, names),
+        ca_keys=tuple((kind, one.key, as_pem([one.certificate])) for kind, one in signers.items() if one.key),
+        contents=tuple(contents),
     )
 
 
@@ -214,14 +227,8 @@ def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> It
             f"It needs new certificates ({', '.join(order.kinds)}), but has no openssl command to create their keys."
         )
         yield Problem("openssl-missing", host.name, summary, "Install the openssl package, then rerun.")
-    # With a wrong clock, the signer would take its own certificates for expired, and issue some that no peer accepts.
-    for other in (reached.values() if order.is_renewal else [host]) if order.authority else ():
-        ahead = reached[order.authority].machine.seconds_ahead_of(other.machine)
-        if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other is host else TOLERANCE_SECONDS):
-            summary = (
-                f"The clock of {order.authority}, which signs the certificates, differs from its own by {ahead:+.0f} s."
-            )
-            yield Problem("ca-clock-skew", other.name, summary, clock_advice(reached[order.authority], other))
+    if order.authority:
+        yield from _check_signers_clock(order, reached)
     for common_name, names in dict.fromkeys(order.subject(kind) for kind in order.kinds if kind in PAIRS):
         if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
             yield Problem(
@@ -230,6 +237,20 @@ def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> It
                 f"No certificate can be issued for the name {common_name!r} with the SAN {', '.join(names) or '(empty)'}.",
                 f"Use a host name of at most {MAX_COMMON_NAME} letters, digits, dots, hyphens and underscores.",
             )
+
+
+def _check_signers_clock(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> list[Problem]:
+    """Compare the signer's clock with the hosts' and the control node's. It sets the dates of the new certificates."""
+    signer = reached[order.authority]
+    problems = []
+    for other in reached.values() if order.is_renewal else [reached[order.host]]:
+        ahead = signer.machine.seconds_ahead_of(other.machine)
+        if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other.name == order.host else TOLERANCE_SECONDS):
+            summary = (
+                f"The clock of {signer.name}, which signs the certificates, differs from its own by {ahead:+.0f} s."
+            )
+            problems.append(Problem("ca-clock-skew", other.name, summary, clock_advice(signer, other)))
+    return problems or check_clock(signer)
 
 
 def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> tuple[str, ...]:
@@ -279,31 +300,9 @@ def _file(host: HostFacts, setting: str) -> CertificateFile:
     return file
 
 
-def _common_name(host: HostFacts) -> str:
-    """Return the host's name as `hostname -f` would. The inventory or the member's name may supply the domain."""
-    if host.ca.kubeadm:
-        return host.conf.name
-    own = host.machine.hostname
-    return next((full for full in (host.name, _member_fqdn(host)) if full.startswith(f"{own}.")), own)
-
-
-def _member_fqdn(host: HostFacts) -> str:
-    """Return the member's name if it is a fully qualified host name, which clients may connect to; otherwise empty."""
-    return host.conf.name if _FQDN.fullmatch(host.conf.name) else ""
-
-
-def san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
-    """Return every address and then every name of a host, such as `IP:192.0.2.1` and `DNS:etcd-1.example.com`."""
-    advertised = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
-    own = (host.conf.name, *THIS_MACHINE) if host.ca.kubeadm else (host.name, host.machine.hostname, _member_fqdn(host))
-    unique = dict.fromkeys([*advertised, *own, *sorted(client_names)])
-    addresses = [f"IP:{name}" for name in unique if is_address(name)]
-    return (*addresses, *(f"DNS:{name}" for name in unique if name and not is_address(name)))
-
-
 def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
     """Return the hosts that have the key of the CA that the survivor trusts, or a key that cannot be identified."""
-    trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
+    trusted = trust_of(survivor, "peer", reached.values()).authorities()
     return {
         name
         for name, facts in reached.items()
@@ -312,13 +311,68 @@ def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
 
 
 def find_cluster_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[Signer | None, list[str]]:
-    """Return what can sign with the CA that the survivor trusts, or else the faults of each CA found."""
-    trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
-    signer, faults = find_signer(reached.values(), trusted, survivor.name)
-    if faults and not trusted:
+    """Return what can sign with a CA that the survivor trusts, or else the faults of each CA found."""
+    trust = trust_of(survivor, "peer", reached.values())
+    in_use = _direct_issuers(trust.authorities(), [survivor], "peer")
+    signer, faults = find_signer(reached.values(), in_use, survivor.name, trust)
+    if signer is None:
+        signer, faults = find_signer(reached.values(), trust.authorities(), survivor.name, trust)
+    if faults and not trust.bundle:
         setting = survivor.conf.spell(PAIRS["peer"].ca)
         faults = [f"The CA that {survivor.name} trusts is unknown, because its {setting} is unset or unreadable."]
     return signer, faults
+
+
+def find_signers(
+    host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]
+) -> tuple[dict[str, Signer], list[str]]:
+    """Return a signer for each kind to replace, all on one host, or else the faults of the keys found."""
+    trusts = {kind: trust_of(host, kind, reached.values()) for kind in sorted(kinds)}
+    acceptable = {kind: _acceptable_signers(host, kind, trust, reached) for kind, trust in trusts.items()}
+    preferred = {kind: _direct_issuers(cas, reached.values(), kind) or cas for kind, cas in acceptable.items()}
+    all_faults: list[str] = []
+    for candidates in (preferred, acceptable):
+        all_faults = []
+        for facts in reached.values():
+            signers = {}
+            for kind, trust in trusts.items():
+                signer, faults = find_signer([facts], candidates[kind], "every member", trust)
+                all_faults += faults
+                if signer:
+                    signers[kind] = signer
+            if len(signers) == len(trusts):
+                return signers, []
+    return {}, list(dict.fromkeys(all_faults))
+
+
+def _acceptable_signers(
+    host: HostFacts, kind: str, trust: Trust, reached: Mapping[str, HostFacts]
+) -> list[x509.Certificate]:
+    """Return the CAs that may sign a replacement. Every member with data must trust them.
+
+    The CA of the old certificate signs again, because clients may trust no other. Once it has expired, one above it may.
+    """
+    candidates = trust.authorities()
+    if issuers := _direct_issuers(candidates, [host], kind):
+        issuer = max(issuers, key=end_of)
+        above = trust.chain_of(issuer) if end_of(issuer) < host.machine.time else []
+        candidates = [ca for ca in candidates if ca in (*issuers, *above)]
+    for member in reached.values():
+        if member.has_data and (bundle := bundle_of(member, kind)):
+            candidates = [ca for ca in candidates if _leads_to(trust.chain_of(ca), bundle)]
+    return candidates
+
+
+def _leads_to(chain: Sequence[x509.Certificate], bundle: Sequence[x509.Certificate]) -> bool:
+    return any(is_same_authority(link, trusted) for link in chain for trusted in bundle)
+
+
+def _direct_issuers(
+    authorities: Sequence[x509.Certificate], hosts: Iterable[HostFacts], kind: str
+) -> list[x509.Certificate]:
+    """Return those of some CAs that have signed a certificate of these hosts."""
+    leaves = [leaf for host in hosts for leaf in chain_in_file(host, kind)[:1]]
+    return [authority for authority in authorities if any(has_issued(authority, leaf) for leaf in leaves)]
 
 
 def no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str]) -> Problem:
@@ -327,14 +381,13 @@ def no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str])
 
 
 def _ca_bundles(
-    host: HostFacts, survivor: HostFacts, signer: x509.Certificate | None, kinds: Iterable[str], *, reissue: bool
+    host: HostFacts, survivor: HostFacts, signers: Mapping[str, Signer], kinds: Iterable[str], *, reissue: bool
 ) -> tuple[dict[str, str], list[Problem]]:
     """Return the CA bundles to copy from the survivor, by path, and the problems of those that stay in place."""
     bundles, problems = dict[str, str](), list[Problem]()
-    for kind in kinds:
+    for kind in (kind for kind in kinds if kind in PAIRS):
         file = _file(host, PAIRS[kind].ca)
-        trusts_signer = signer is not None and signer in host.certificates.certificates_in(PAIRS[kind].ca)
-        if file.there and (trusts_signer or signer is None):
+        if file.there and (kind not in signers or set(signers[kind].chain) & set(bundle_of(host, kind))):
             continue
         if file.there and not reissue:
             summary = f"{file.path} does not contain the CA that signs the new certificates."
@@ -381,16 +434,27 @@ def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
 
 
 def find_signer(
-    hosts: Iterable[HostFacts], trusted: Sequence[x509.Certificate], truster: str
+    hosts: Iterable[HostFacts], candidates: Sequence[x509.Certificate], truster: str, trust: Trust
 ) -> tuple[Signer | None, list[str]]:
-    """Return the first signer for one of the CAs that the host `truster` trusts, or else the faults of each key found."""
+    """Return the first signer for one of the CAs that the host `truster` accepts, or else the faults of each key found."""
     faults = []
     for facts in hosts:
-        for found in _signers_or_faults(facts, trusted, truster):
-            if isinstance(found, Signer):
-                return found, []
-            faults.append(f"{facts.name}: {found}")
+        for found in _signers_or_faults(facts, candidates, truster):
+            if isinstance(found, str):
+                faults.append(f"{facts.name}: {found}")
+                continue
+            chain = trust.chain_of(found.certificate)
+            invalid = next((ca for ca in chain if not is_valid(ca, facts.machine.time)), None)
+            if invalid is None:
+                return replace(found, chain=tuple(chain)), []
+            faults.append(
+                f"{facts.name}: The CA above it, {invalid.subject.rfc4514_string()!r}, {_describe_dates(invalid)}"
+            )
     return None, faults
+
+
+def _describe_dates(authority: x509.Certificate) -> str:
+    return f"is valid from {authority.not_valid_before_utc:%Y-%m-%d} to {authority.not_valid_after_utc:%Y-%m-%d}."
 
 
 def _signers_or_faults(facts: HostFacts, trusted: Sequence[x509.Certificate], truster: str) -> Iterator[Signer | str]:
@@ -418,9 +482,9 @@ def _plain_signer(facts: HostFacts, key: CaKey, trusted: Sequence[x509.Certifica
         return f"The CA that {truster} trusts is not the certificate of {key.path}."
     if any((file := facts.certificates.file(pair.key)) and file.path == key.path for pair in PAIRS.values()):
         return f"{key.path} is the key of a member's self-signed certificate."
-    if valid := next((one for one in own if is_valid(one, facts.machine.time)), None):
-        return Signer(facts.name, valid, key.path)
-    return f"The CA is valid from {own[0].not_valid_before_utc:%Y-%m-%d} to {own[0].not_valid_after_utc:%Y-%m-%d}."
+    if valid := [authority for authority in own if is_valid(authority, facts.machine.time)]:
+        return Signer(facts.name, max(valid, key=end_of), key.path)
+    return f"The CA {_describe_dates(own[0])}"
 
 
 def explain_no_signer(faults: Sequence[str], directory: str = ca.FOLDER) -> tuple[str, str]:

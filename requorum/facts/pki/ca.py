@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from requorum.facts.pki import kubeadm_pki
 from requorum.facts.pki.kubeadm_pki import KubeadmPki
+from requorum.facts.pki.pem import WITHOUT_KEYS
 
 FOLDER = "/etc/etcd/ca"
 CERTIFICATE, KEY, CONFIG = f"{FOLDER}/ca.crt", f"{FOLDER}/ca.key", f"{FOLDER}/openssl.cnf"
@@ -44,12 +45,13 @@ done
 
 
 COMMAND = rf"""#: the CA
+{WITHOUT_KEYS}
 {kubeadm_pki.COMMAND}
 {_KEYS}
 [ -d {FOLDER} ] || exit 0
 echo folder
 [ ! -s {KEY} ] || echo "key $(openssl pkey -in {KEY} -pubout 2>/dev/null | base64 -w0)"
-[ ! -s {CERTIFICATE} ] || echo "certificate $(base64 -w0 < {CERTIFICATE})"
+[ ! -s {CERTIFICATE} ] || echo "certificate $(without_keys {CERTIFICATE} | base64 -w0)"
 for file in {CONFIG} {DATABASE} {SERIAL} {ISSUED}; do
   [ -e $file ] || {{ [ -e $file.old ] && [ -s $file.new ]; }} || echo "missing $file"  # openssl was interrupted while renaming it
 done

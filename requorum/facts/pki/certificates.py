@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import lru_cache
 from ipaddress import ip_address
@@ -19,16 +19,14 @@ from requorum import bundle, invocation
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
-from requorum.facts.deployment.preamble import TLS_FILES, variable_of
+from requorum.facts.deployment.preamble import variable_of
 from requorum.facts.deployment.runtime import FIND
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.network import peers
 from requorum.facts.pki.ca import certificates_of, is_valid, public_pem
+from requorum.facts.pki.pem import WITHOUT_KEYS
 from requorum.facts.shell import CTL
 from requorum.problems import Problem
-
-_VARIABLES = {variable_of(setting).upper(): setting for setting in TLS_FILES}
-"""The setting behind each variable that COMMAND prints."""
 
 RENAME_CA_SETTINGS = (
     r"sed -i --follow-symlinks -E 's/^ETCD_(PEER_)?CA_FILE=(.*)/ETCD_\1TRUSTED_CA_FILE=\2\nETCD_\1CLIENT_CERT_AUTH=true/' "
@@ -40,8 +38,10 @@ RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *Renewing expired cer
 """The page and heading that describe how to renew certificates."""
 NOT_YET_VALID = "certificate-not-yet-valid"
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
+_RENEW_OUTGOING = "Requorum does not issue this certificate. Replace it with the tool that issued it."
 _NAME_CLIENT_CERTIFICATE = "Name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
 _REJECTED = "rejected="
+_LINK = "link="
 _USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
 
 
@@ -86,12 +86,26 @@ PAIRS: dict[str, Pair] = {
     ),
 }  # fmt: skip
 
+OUTGOING: dict[str, Pair] = {
+    "server": Pair("client-cert-file", "client-key-file", "trusted-ca-file", "client", (ExtendedKeyUsageOID.CLIENT_AUTH,)),
+    "peer": Pair(
+        "peer-client-cert-file", "peer-client-key-file", "peer-trusted-ca-file", "peer",
+        (ExtendedKeyUsageOID.CLIENT_AUTH,),
+    ),
+}  # fmt: skip
+"""The optional certificates with which etcd itself connects to each port. Requorum checks them, and issues none."""
+
+_SETTINGS = [setting for pair in (*PAIRS.values(), *OUTGOING.values()) for setting in (pair.ca, pair.cert, pair.key)]
+_VARIABLES = {variable_of(setting).upper(): setting for setting in _SETTINGS}
+"""The setting behind each variable that COMMAND prints."""
+
 LOADED = f"{CTL}{IS_RUNNING}load_ask() {{\n{peers.ASK}}}\n{bundle.shell_script('facts/pki/loaded.sh')}"
 """Shell: prints the kinds whose files the running etcd has not loaded."""
 
 COMMAND = (
     "#: the certificates\n"
     + FIND
+    + WITHOUT_KEYS
     + f"find_runtime\nvariables='{' '.join(_VARIABLES)}'\n"
     + r"""
 user=$(show_unit -p User | sed -n 's/^User=//p')
@@ -110,7 +124,7 @@ for variable in $variables; do
   [ -n "$path" ] || continue
   case $variable in
     *KEY_FILE) public=$(openssl pkey -in "$path" -pubout 2>/dev/null | base64 -w0) ;;
-    *) public=$(base64 -w0 < "$path" 2>/dev/null) ;;
+    *) public=$(without_keys "$path" | base64 -w0) ;;
   esac
   reads=no; [[ $'\n'$readable$'\n' != *$'\n'"$path"$'\n'* ]] || reads=yes
   [ -e "$path" ] || [ -L "$path" ] || reads=missing
@@ -122,6 +136,8 @@ for variable in $variables; do
     reads+=$(stat -L --printf ",%U:%G/%a${closed:+,%n}" "${closed:-$path}" 2>/dev/null | tr ' ' _)
   fi
   printf '%s %s %s %s\n' "$variable" "$reads" "$path" "$public"
+  target=$(readlink -m -- "$path")
+  [ "$target" = "$path" ] || echo "link=$variable=$target"
 done
 [ -z "$etcd_client_cert" ] || echo etcd.auth
 """
@@ -136,7 +152,7 @@ class CertificateFile:
     readable: bool
     """The user that runs etcd can read the file."""
     pem: bytes
-    """The content, or for a key its public part. Empty if it could not be read."""
+    """The content without private keys, or for a key its public part. Empty if it could not be read."""
     there: bool = True
     """The file exists, or a symbolic link of that name does."""
     exposed: bool = False
@@ -145,6 +161,8 @@ class CertificateFile:
     """If etcd's user cannot read the file: the owner and mode of `closed_directory`, or else of the file."""
     closed_directory: str = ""
     """A directory above the file that etcd's user cannot enter."""
+    target: str = ""
+    """The file that `path` leads to, if a symbolic link is on the way."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +180,10 @@ class Certificates:
     def file(self, setting: str) -> CertificateFile | None:
         return next((f for f in self.files if f.setting == setting), None)
 
+    def resolve(self, path: str) -> str:
+        """Return the file that a configured path leads to."""
+        return next((file.target for file in self.files if file.path == path and file.target), path)
+
     def certificates_in(self, setting: str) -> list[x509.Certificate]:
         """Return the certificates in the file of a setting; none if it cannot be read."""
         file = self.file(setting)
@@ -176,6 +198,10 @@ class Certificates:
         but = {*but, *self.renewed}
         skipped = {setting for kind in but for setting in (PAIRS[kind].cert, PAIRS[kind].key)}
         skipped |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
+        outgoing = self._separate_outgoing_pairs()
+        for pair in OUTGOING.values():
+            if pair not in outgoing:
+                skipped |= {pair.cert, pair.key}
         unreadable = [file for file in self.files if not file.readable and file.setting not in skipped]
         problems = _explain_unreadable(host, conf, unreadable)
         for kind, pair in PAIRS.items():
@@ -187,7 +213,24 @@ class Certificates:
                 problems.append(_unset_problem(host, conf, pair, unset))
             elif kind not in but:
                 problems += self._check_pair(host, pair, urls, now)
+        for pair in outgoing:
+            if pair.urls_in(conf):
+                problems += self._check_outgoing(host, pair, now)
         return problems if problems or but or self.has_client_certificate else self._check_local_access(host, conf)
+
+    def _separate_outgoing_pairs(self) -> list[Pair]:
+        """Return those of `OUTGOING` that are set, and are not just the server or peer certificate again."""
+        own = {self.resolve(file.path) for pair in PAIRS.values() if (file := self.file(pair.cert))}
+        pairs = []
+        for pair in OUTGOING.values():
+            file = self.file(pair.cert)
+            if file and self.resolve(file.path) not in own:
+                pairs.append(pair)
+        return pairs
+
+    def _check_outgoing(self, host: str, pair: Pair, now: datetime) -> list[Problem]:
+        problems = self._check_pair(host, pair, (), now)
+        return [replace(problem, remedy=_RENEW_OUTGOING) for problem in problems]
 
     @property
     def needs_server_certificate(self) -> bool:
@@ -258,7 +301,7 @@ class Certificates:
     def check_dates(self, now: datetime, *, host: str = "") -> list[Problem]:
         """Return a problem for each certificate that is not valid at the time `now`, or whose CA is not."""
         problems = []
-        for pair in PAIRS.values():
+        for pair in (*PAIRS.values(), *self._separate_outgoing_pairs()):
             cert = self.file(pair.cert)
             chain = self.certificates_in(pair.cert)
             if cert and chain and not is_valid(chain[0], now):
@@ -282,15 +325,19 @@ class Certificates:
             chain = self.certificates_in(pair.cert)
             if trusted_by(chain, self.certificates_in(pair.ca)):
                 renewable.append(chain[0])
+        outgoing = [pair.cert for pair in self._separate_outgoing_pairs()]
         problems = []
         for file in self.files:
             if not file.readable or file.setting.endswith("key-file"):
                 continue
-            for certificate in x509.load_pem_x509_certificates(file.pem):
+            for position, certificate in enumerate(x509.load_pem_x509_certificates(file.pem)):
                 end = certificate.not_valid_after_utc
                 if now < end <= before:
-                    summary = f"{file.path} expires on {end:%Y-%m-%d %H:%M} UTC."
+                    is_chained_ca = position > 0 and file.setting.endswith("cert-file")
+                    summary = f"{'A CA in ' if is_chained_ca else ''}{file.path} expires on {end:%Y-%m-%d %H:%M} UTC."
                     remedy = renewal_advice() if certificate in renewable else _RENEW
+                    if file.setting in outgoing:
+                        remedy = _RENEW_OUTGOING
                     problems.append(Problem("certificate-expiring", host, summary, remedy))
         return list(dict.fromkeys(problems))
 
@@ -471,8 +518,13 @@ def parse(output: str) -> Certificates:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     files, lines = [], output.splitlines()
     rejected = tuple(kind for kind in PAIRS if f"{_REJECTED}{kind}" in lines)
+    targets = {}
     for line in lines:
-        if line == "etcd.auth" or line.startswith(_REJECTED):
+        if line.startswith(_LINK):
+            variable, _, target = line.removeprefix(_LINK).partition("=")
+            targets[variable] = target
+    for line in lines:
+        if line == "etcd.auth" or line.startswith((_REJECTED, _LINK)):
             continue
         fields = line.split(" ")
         if len(fields) != 4 or fields[0] not in _VARIABLES or not re.fullmatch("yes|no(,.+)?|missing|open", fields[1]):
@@ -495,6 +547,7 @@ def parse(output: str) -> Certificates:
             exposed=state == "open",
             access=f"owner {owner_and_mode.replace('/', ', mode ')}" if cause else "",
             closed_directory=closed_directory,
+            target=targets.get(variable, ""),
         )
         files.append(file)
     return Certificates(tuple(files), "etcd.auth" in lines, rejected=rejected)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment.runtime import FIND
+from requorum.facts.pki.pem import WITHOUT_KEYS
 
 HEALTHCHECK, API_SERVER = "healthcheck-client", "apiserver-etcd-client"
 CLIENTS = {HEALTHCHECK: "kube-etcd-healthcheck-client", API_SERVER: "kube-apiserver-etcd-client"}
@@ -19,6 +20,7 @@ PREFIX = "kubeadm "
 
 COMMAND = (
     FIND
+    + WITHOUT_KEYS
     + rf"""find_runtime
 if implies_control_plane && [[ $etcd_peer_trusted_ca_file == /*/* ]]; then
   pki=${{etcd_peer_trusted_ca_file%/*}} clients=("${{etcd_peer_trusted_ca_file%/*}}/{HEALTHCHECK}")
@@ -27,7 +29,7 @@ if implies_control_plane && [[ $etcd_peer_trusted_ca_file == /*/* ]]; then
     [ ! -f $manifest/kube-apiserver.yaml ] || clients[1]=${{pki%/*}}/{API_SERVER}
   done
   for client in "${{clients[@]}}"; do
-    echo "{PREFIX}${{client##*/}} $([ ! -s "$client.key" ] || base64 -w0 2>/dev/null < "$client.crt")"
+    echo "{PREFIX}${{client##*/}} $([ ! -s "$client.key" ] || without_keys "$client.crt" | base64 -w0)"
   done
 fi
 """

@@ -7,9 +7,14 @@ which however creates the keys on the CA's host and copies them. On a kubeadm no
 from __future__ import annotations
 
 import hashlib
+import re
+import shlex
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import LABELLED, UNFINISHED, ScriptChange, new_file, quote
+from requorum import bundle
+from requorum.changes.base import LABELLED, UNFINISHED, ScriptChange, quote
+from requorum.diagnosis.preflight.certificate_contents import DEFAULT_KEY
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
 from requorum.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
@@ -17,13 +22,14 @@ from requorum.facts.shell import IS_SIGNED
 
 ISSUED = rf"""
 issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)
-  local wanted serial found
+  local wanted serial found name=/CN=$1
+  [[ $1 != *[^[:alnum:].:_-]* ]] || name=/  # The database escapes other characters.
   wanted=$(openssl req -noout -pubkey <<< "$2" 2>/dev/null) && [ -n "$wanted" ] || return 1
   while read -r serial; do
     found={ca.ISSUED}/$serial.pem
     [ -s "$found" ] && [ "$(openssl x509 -noout -pubkey -in "$found" 2>/dev/null)" = "$wanted" ] || continue
     openssl x509 -in "$found" && return
-  done < <(awk -F'\t' -v name="/CN=$1" '$1 == "V" && $6 == name {{print $4}}' {ca.DATABASE})
+  done < <(awk -F'\t' -v name="$name" '$1 == "V" && index($6, name) {{print $4}}' {ca.DATABASE})
   return 1
 }}
 """
@@ -55,19 +61,33 @@ class MakeRequest(ScriptChange):
     kind: str
     common_name: str
     names: tuple[str, ...]
+    subject: tuple[tuple[str, str], ...] = ()
+    """All parts of the subject; empty if it has only the common name."""
+    key: str = DEFAULT_KEY
+
+    @property
+    def _options(self) -> str:
+        """The options of `openssl req` that set the key's type and the subject."""
+        key = self.key
+        if key.startswith("ec:"):
+            key = f"ec -pkeyopt ec_paramgen_curve:{key.removeprefix('ec:')} -pkeyopt ec_param_enc:named_curve"
+        subject = ""
+        for name, value in self.subject or [("CN", self.common_name)]:
+            subject += f"/{name}=" + re.sub(r"[/+\\]", r"\\\g<0>", value)
+        return f"-newkey {key} -subj {quote(subject)} -utf8"
 
     @property
     def _config(self) -> str:
+        """The request's configuration. It names the options too, so that a request with other options is made again."""
         return (
-            "[req]\ndistinguished_name = name\nreq_extensions = etcd_v3_req\nprompt = no\n"
-            f"[name]\nCN = {self.common_name}\n"
+            f"# {self._options}\n[req]\ndistinguished_name = name\nreq_extensions = etcd_v3_req\n[name]\n"
             "[etcd_v3_req]\nbasicConstraints = critical,CA:FALSE\nkeyUsage = digitalSignature,keyEncipherment\n"
             f"{_alternative_names(self.names)}"
         )
 
     def describe(self) -> str:
         return (
-            f"openssl req -new -newkey rsa:2048 -nodes -keyout {FOLDER}/{self.kind}.key -out {FOLDER}/{self.kind}.csr    "
+            f"openssl req -new -newkey {self.key} -nodes -keyout {FOLDER}/{self.kind}.key -out {FOLDER}/{self.kind}.csr    "
             f"({_describe_subject(self.common_name, self.names)})"
         )
 
@@ -82,7 +102,7 @@ class MakeRequest(ScriptChange):
         return f"""umask 077
 mkdir -p {FOLDER} && chmod 0700 {FOLDER} && rm -f {PLACED} {at}.* {new}.* || return 1
 printf %s {quote(self._config)} > {new}.cnf || return 1
-output=$(openssl req -new -newkey rsa:2048 -sha256 -nodes -batch -config {new}.cnf -keyout {new}.key -out {new}.csr 2>&1) || {{
+output=$(openssl req -new {self._options} -sha256 -nodes -batch -config {new}.cnf -keyout {new}.key -out {new}.csr 2>&1) || {{
   rm -f {new}.*; printf '%s\\n' "$output" | grep -v '^[.+*-]*$' >&2; return 1; }}
 sync {new}.key {new}.csr {new}.cnf && mv -fT {new}.key {at}.key && mv -fT {new}.cnf {at}.cnf &&
   mv -fT {new}.csr {at}.csr && sync {FOLDER}"""
@@ -104,6 +124,15 @@ class SignRequest(ScriptChange):
     common_name: str
     names: tuple[str, ...]
     request: str
+    usages: tuple[str, ...] = ()
+    """The extended key usages, in place of those in openssl.cnf."""
+
+    @property
+    def _additions(self) -> str:
+        """What is appended to a copy of openssl.cnf. Of two values in a section, openssl takes the last."""
+        if not self.usages:
+            return ""
+        return f"\n[{ca.SECTIONS[self.kind]}]\nextendedKeyUsage = {','.join(self.usages)}\n"
 
     @property
     def _issued(self) -> str:
@@ -145,8 +174,9 @@ if [ "$serial" != "$first" ]; then
 fi
 work=$(mktemp -d) || return 1
 printf %s {quote(self.request)} > "$work/request"
-SAN={quote(",".join(self.names))} openssl ca -name {ca.NAME} -config {ca.CONFIG} -extensions {ca.SECTIONS[self.kind]} -batch \
-  -in "$work/request" -out "$work/certificate" > "$work/output" 2>&1
+{{ cat {ca.CONFIG} && printf %s {quote(self._additions)}; }} > "$work/config" || {{ rm -rf "$work"; return 1; }}
+SAN={quote(",".join(self.names))} openssl ca -name {ca.NAME} -config "$work/config" -extensions {ca.SECTIONS[self.kind]} -batch \
+  -preserveDN -in "$work/request" -out "$work/certificate" > "$work/output" 2>&1
 code=$?
 for file in {ca.SERIAL} {ca.DATABASE} {ca.DATABASE}.attr; do
   [ ! -e $file ] || {{ chown $owner $file && chmod $mode $file; }}
@@ -172,16 +202,19 @@ class SignWithKey(ScriptChange):
     """The CA's certificate, in PEM."""
     common_name: str
     names: tuple[str, ...]
-    """The SAN entries. A certificate without any is for a client only."""
+    """The SAN entries."""
     request: str
+    usages: tuple[str, ...] = ()
+    """The extended key usages. By default, a certificate without SAN entries is for a client only."""
 
     @property
     def _config(self) -> str:
+        usages = self.usages or (("serverAuth", "clientAuth") if self.names else ("clientAuth",))
         return (
             "[ca]\ndefault_ca = own\n[own]\ndatabase = index\nserial = serial\nnew_certs_dir = .\npolicy = policy\n"
             "default_md = sha256\nx509_extensions = leaf\n[policy]\ncommonName = supplied\n"
             "[leaf]\nkeyUsage = critical,digitalSignature,keyEncipherment\n"
-            f"extendedKeyUsage = {'serverAuth,' if self.names else ''}clientAuth\n"
+            f"extendedKeyUsage = {','.join(usages)}\n"
             f"basicConstraints = critical,CA:FALSE\nauthorityKeyIdentifier = keyid\n{_alternative_names(self.names)}"
         )
 
@@ -198,7 +231,7 @@ class SignWithKey(ScriptChange):
   cd "$work" && : > index && printf %s {quote(self._config)} > config && printf %s {quote(self.request)} > request &&
     echo "4$(openssl rand -hex 8 | cut -c 2-)" > serial && printf %s {quote(self.certificate)} > issuer &&
     {{ openssl x509 -in issuer -noout -text | grep -q 'Subject Key Identifier' || sed -i /^authorityKey/d config; }} &&
-    openssl ca -config config -cert issuer -keyfile {quote(self.key)} -passin pass: -batch -notext -days 365 \
+    openssl ca -config config -cert issuer -keyfile {quote(self.key)} -passin pass: -batch -notext -preserveDN -days 365 \
       -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" -in request -out certificate &&
     mv -fT certificate {signed_path(self.request)}
 ) > "$work/output" 2>&1
@@ -212,22 +245,22 @@ return $code"""
 class InstallCertificates(ScriptChange):
     """Verify all certificates, then install them with their keys and the CA's certificate.
 
-    Each file is replaced atomically, but not the set. After a kill, repeating the change installs the rest. Meanwhile a
-    joining host is fenced, and on any other host these certificates did not work before either.
+    A file keeps its layout, such as a key beside the certificate. Each file is replaced atomically, but not the set.
+    After a kill, repeating the change installs the rest.
     """
 
     files: tuple[tuple[str, str], ...]
     """Pairs of a file name in the request directory and the path to install it at."""
     proofs: tuple[tuple[str, str], ...]
-    """Pairs of a kind (`server`, `peer`) and the CA file that must have signed that certificate."""
+    """Pairs of a kind (`server`, `peer`) and a CA file to which its chain must lead."""
     owner: str
     aside: str
     """The directory in which replaced files are saved, under their full paths."""
-    keeps_access: bool = False
-    """A file that exists keeps its owner, mode and ACL, because other programs may read it too."""
+    keeps_access: tuple[str, ...] = ()
+    """The paths whose files keep their owner, mode and ACL, because other programs may read it too."""
 
     def describe(self) -> str:
-        paths = ", ".join(quote(path) for _, path in self.files)
+        paths = ", ".join(dict.fromkeys(quote(path) for _, path in self.files))
         access = "same owner and mode" if self.keeps_access else f"0600, {self.owner}"
         return f"cp {FOLDER}/… to {paths}    ({access}; replaced files are saved in {quote(self.aside)})"
 
@@ -235,39 +268,23 @@ class InstallCertificates(ScriptChange):
         return f"[ -e {PLACED} ]"
 
     def act(self) -> str:
-        verify = "\n".join(f"verify {kind} {quote(trusted)} || return 1" for kind, trusted in self.proofs)
-        record = "\n".join(f"record {name} {quote(path)} || return 1" for name, path in self.files)
-        put = "\n".join(f"put {name} {quote(path)} || return 1" for name, path in self.files)
-        keep = '\n  [ ! -f "$to" ] || cp --attributes-only --preserve=mode,ownership -T "$to" "$new" || return 1'
-        keep = keep if self.keeps_access else ""
+        def for_each(function: str, rows: Iterable[tuple[str, str]]) -> str:
+            return "\n".join(f"{function} {shlex.join(row)} || return 1" for row in rows)
+
+        access = {path: "keep" if path in self.keeps_access else "restrict" for _, path in self.files}
         return f"""umask 077{IS_SIGNED}
-verify() {{  # check that a certificate ($1) is signed by a CA in the file $2, and matches its key
-  is_signed "$2" {FOLDER}/$1.crt || {{ printf '%s\\n' "${{verified%OK}}" >&2; return 1; }}
-  [ "$(openssl pkey -in {FOLDER}/$1.key -pubout)" = "$(openssl x509 -in {FOLDER}/$1.crt -noout -pubkey)" ] || {{
-    echo "{FOLDER}/$1.key is not the key of $1.crt" >&2; return 1; }}
-}}
-record() {{ printf '%s %s %s\\n' "$(sha256sum < {FOLDER}/$1 | head -c 64)" "$1" "$2" >> {TARGETS}.new; }}
-put() {{
-  local to=$2 new like
-  if [ -L "$to" ] && [ -f "$to" ]; then to=$(readlink -f "$to"); fi
-  (umask 022 && mkdir -p "$(dirname "$to")") || return 1  # etcd's user must be able to enter it
-  if [ -e "$to" ] && ! cmp -s {FOLDER}/$1 "$to" && [ ! -e {quote(self.aside)}"$to" ]; then
-    mkdir -p "$(dirname {quote(self.aside)}"$to")" && cp -a -T "$to" {quote(self.aside)}"$to.part" &&
-      sync {quote(self.aside)}"$to.part" && mv -fT {quote(self.aside)}"$to.part" {quote(self.aside)}"$to" || return 1
-  fi
-  {new_file('"$to"')}
-  cat {FOLDER}/$1 > "$new" && chown {quote(self.owner)}: "$new" && chmod 0600 "$new" || {{ rm -f "$new"; return 1; }}{keep}
-  if [ -e "$to" ]; then like=$to; else like=$(dirname "$to"); fi
-  if {LABELLED}; then chcon --reference="$like" "$new"; fi
-  sync "$new" && mv -fT "$new" "$to" && sync "$(dirname "$to")" || {{ rm -f "$new"; return 1; }}
-}}
-{verify}
-rm -f {TARGETS}.new
-{record}
+is_labelled() {{ {LABELLED}; }}
+set -- {shlex.join([FOLDER, self.aside, self.owner, UNFINISHED])}
+{bundle.shell_script("procedures/certificates/install.sh")}
+{for_each("verify", self.proofs)}
+rm -f {FOLDER}/staged-* {TARGETS}.new
+{for_each("stage", self.files)}
+{for_each("verify_staged", self.files)}
+{for_each(f">> {TARGETS}.new print_target", self.files)}
 # Keep the entries of an interrupted attempt: an abort must also roll back the files that it installed.
 [ ! -e {TARGETS} ] || sort -u -k 3 -o {TARGETS}.new {TARGETS}.new {TARGETS} || return 1
 sync {TARGETS}.new && mv -fT {TARGETS}.new {TARGETS} && sync {FOLDER} || return 1
-{put}
+{for_each("put", access.items())}
 touch {PLACED} && sync {FOLDER}"""
 
     def after(self, facts: HostFacts) -> HostFacts:

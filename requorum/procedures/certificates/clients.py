@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum import bundle
-from requorum.diagnosis.preflight.certificates import configured_kinds, paths_of
+from requorum.diagnosis.preflight.certificate_files import configured_kinds, paths_of
 from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificates import PAIRS, Certificates, missing_usages, trusted_by
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from requorum.changes import Change
 from requorum.changes.files import WriteFile
+from requorum.diagnosis.preflight.certificate_files import kinds_sharing_files
 from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificate_requests import FOLDER
@@ -17,30 +18,39 @@ from requorum.procedures.certificates.changes import (
     SignRequest,
     SignWithKey,
 )
-from requorum.procedures.certificates.rules import kinds_sharing_files
 
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:
     """Create a key and a signing request for each certificate, on the host that needs it. The key never leaves that host."""
-    return [MakeRequest(facts.name, kind, *order.subject(kind)) for kind in order.kinds]
+    changes: list[Change] = []
+    for kind in order.kinds:
+        content = order.content(kind)
+        changes.append(MakeRequest(facts.name, kind, content.common_name, content.names, content.subject, content.key))
+    return changes
 
 
 def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> list[Change]:
     """Have the CA sign the joiner's requests. A request that is already signed is not signed again."""
-    return [
-        SignWithKey(authority.name, *key, *order.subject(kind), joiner.issuing.request(kind))
-        if (key := order.ca_key(kind))
-        else SignRequest(authority.name, kind, *order.subject(kind), joiner.issuing.request(kind))
-        for kind in order.kinds
-    ]
+    changes: list[Change] = []
+    for kind in order.kinds:
+        content = order.content(kind)
+        wanted = (content.common_name, content.names, joiner.issuing.request(kind), content.usages)
+        if key := order.ca_key(kind):
+            changes.append(SignWithKey(authority.name, *key, *wanted))
+        else:
+            changes.append(SignRequest(authority.name, kind, *wanted))
+    return changes
 
 
 def deliver(facts: HostFacts, order: CertificateOrder, signed: Mapping[str, str]) -> list[Change]:
-    """Write the signed certificates (PEM, by kind) next to their keys, and the CA's certificate if the host lacks it."""
-    changes: list[Change] = [
-        WriteFile(facts.name, f"{FOLDER}/{kind}.crt", signed[kind], mode="0600", is_generated=True)
-        for kind in order.kinds
-    ]
+    """Write the signed certificates (PEM, by kind) with their chains next to their keys, and the CAs to verify them with."""
+    changes: list[Change] = []
+    for kind in order.kinds:
+        content = order.content(kind)
+        chain = signed[kind] + content.chain
+        changes.append(WriteFile(facts.name, f"{FOLDER}/{kind}.crt", chain, mode="0600", is_generated=True))
+        if content.chain:
+            changes.append(WriteFile(facts.name, _root_path(kind), content.root, mode="0600", is_generated=True))
     return changes + [
         WriteFile(facts.name, f"{FOLDER}/{_ca_name(number)}", text, mode="0600")
         for number, (_, text) in enumerate(order.trusted)
@@ -56,9 +66,19 @@ def install(facts: HostFacts, order: CertificateOrder, recovery: str) -> list[Ch
         source = "peer" if "peer" in order.kinds and "peer" in kinds_sharing_files(facts, kind) else kind
         pairs += [one for one in ((f"{source}.crt", cert), (f"{source}.key", key)) if one not in pairs]
         issuers.append((kind, f"{FOLDER}/{ca_files[trusted]}" if trusted in ca_files else trusted))
+        if order.content(kind).chain:
+            issuers.append((kind, _root_path(kind)))
     pairs += [(name, path) for path, name in ca_files.items()]
     owner, aside = facts.unit.user or "root", replaced_directory(recovery, facts)
-    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, aside, order.is_renewal)]
+    keeps_access = tuple(path for _, path in pairs if order.is_renewal or _has_right_access(facts, path))
+    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, aside, keeps_access)]
+
+
+def _has_right_access(facts: HostFacts, path: str) -> bool:
+    """Return whether a file exists, etcd can read it, and it shows no key to every user."""
+    target = facts.certificates.resolve(path)
+    files = [file for file in facts.certificates.files if facts.certificates.resolve(file.path) == target]
+    return bool(files) and all(file.readable and not file.exposed for file in files)
 
 
 def roll_back(facts: HostFacts) -> list[Change]:
@@ -79,6 +99,10 @@ def remove_requests(facts: HostFacts) -> list[Change]:
 def replaced_directory(recovery: str, facts: HostFacts) -> str:
     """Return the directory in which replaced certificates are saved."""
     return f"{'/etc/kubernetes' if facts.ca.kubeadm else '/etc/etcd'}/replaced-by-requorum-{recovery}"
+
+
+def _root_path(kind: str) -> str:
+    return f"{FOLDER}/root-of-{kind}.crt"
 
 
 def _ca_name(number: int) -> str:

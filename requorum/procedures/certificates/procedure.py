@@ -14,7 +14,9 @@ from dataclasses import replace
 
 from requorum import invocation
 from requorum.diagnosis.health import CERTIFICATE_DAYS
-from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal, begun_kinds, configured_kinds
+from requorum.diagnosis.preflight.certificate_files import begun_kinds, configured_kinds
+from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal
+from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds, would_restart_unchanged
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -97,7 +99,7 @@ class CertificateRepair(Repair):
             name
             for name, facts in reached.items()
             if (facts.has_data or may_join(self.run.inventory, name)) and not begun_kinds(facts)
-            if rules.find_faults(facts, reached) and not rules.check_can_sign(facts, reached)
+            if rules.find_faults(facts, reached) and not rules.check_can_replace(facts, reached)
         ]
 
     def details(self) -> Mapping[str, str]:
@@ -188,7 +190,7 @@ class CertificateRepair(Repair):
             found = found.refused(self._check_renewal(found))
         found, reached = super().conclude(found), self.run.reached
         blamed = [one.host for one in found.problems if one.code in (*self.corrects, _WRITING) and one.host in reached]
-        return found.refused(problem for name in blamed for problem in rules.check_can_sign(reached[name], reached))
+        return found.refused(problem for name in blamed for problem in rules.check_can_replace(reached[name], reached))
 
     def _serving_renewals(self, found: Diagnosis) -> tuple[str, ...]:
         """Return the members that get new certificates while they serve. If quorum is lost, there is none to keep."""
@@ -209,8 +211,12 @@ class CertificateRepair(Repair):
         """Yield why a requested renewal must not begin."""
         reached = self.run.reached
         expiring = _expiring_hosts(self.work)
+        with_certificates = [reached[name] for name in found.members if configured_kinds(reached[name])]
+        if clocks := [problem for facts in with_certificates for problem in check_clock(facts)]:
+            yield from clocks
+            return
         for name in found.members:
-            yield from rules.check_ca_lasts(reached[name], CERTIFICATE_DAYS)
+            yield from rules.check_ca_lasts(reached[name], CERTIFICATE_DAYS, reached)
             if not expiring:
                 yield from rules.check_foreign_expiring(reached[name], CERTIFICATE_DAYS)
         if not expiring:
@@ -222,7 +228,10 @@ class CertificateRepair(Repair):
             yield Problem("renewal-unsafe", "", summary, f"Recover the cluster first:\n  {command}")
             return
         for name in expiring:
-            yield from rules.check_renewable(reached[name])
+            if reached[name].conf.is_unpublished:
+                summary = "etcd's client port is not published, so its new certificate could not be verified."
+                remedy = "Renew this member's certificates with the tool that issued them."
+                yield Problem("renewal-unsafe", name, summary, remedy)
             if rules.needs_restart(reached[name]) and not would_restart_unchanged(reached[name]):
                 summary = "etcd has to restart to read new certificates, but it might not come back as it is now."
                 remedy = f"Correct what the checks report for this host, then rerun:\n  {invocation.plain('checks')}"

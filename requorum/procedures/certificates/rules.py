@@ -6,28 +6,31 @@ A replacement is signed by a CA that the host already trusts. No CA bundle is ch
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from urllib.parse import urlsplit
 
-from cryptography import x509
-from cryptography.x509.oid import NameOID
-
+from requorum.diagnosis.preflight.certificate_files import (
+    begun_kinds,
+    bundle_of,
+    chain_in_file,
+    configured_kinds,
+    has_separate_server_ca,
+    is_trusted,
+    kinds_sharing_files,
+    missing_names,
+    paths_of,
+    trust_of,
+)
+from requorum.diagnosis.preflight.certificate_guards import check_replaceable
 from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
-    Signer,
-    begun_kinds,
     check_order,
-    configured_kinds,
     explain_no_signer,
     find_cluster_signer,
-    find_signer,
+    find_signers,
     new_order,
-    no_signer_problem,
-    paths_of,
-    san_entries,
 )
 from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.diagnosis.preflight.running import find_outdated_kinds, would_restart_unchanged
@@ -36,22 +39,12 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import ca
-from requorum.facts.pki.ca import certificates_of, public_pem
-from requorum.facts.pki.certificates import (
-    NOT_YET_VALID,
-    PAIRS,
-    RENEWAL,
-    matches_name,
-    missing_usages,
-    names_in,
-    trust_mismatch,
-    trusted_by,
-)
+from requorum.facts.pki.ca import public_pem
+from requorum.facts.pki.certificates import NOT_YET_VALID, PAIRS, RENEWAL, missing_usages, trust_mismatch
+from requorum.facts.pki.chains import Trust, end_of, is_root
 from requorum.facts.pki.kubeadm_pki import CLIENTS
 from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
-
-_SAFE_COMMON_NAME = re.compile(r"[A-Za-z0-9*][A-Za-z0-9 .:@*_-]{0,63}")
 
 
 @dataclass(frozen=True)
@@ -61,31 +54,6 @@ class Fault:
     kind: str
     code: str
     summary: str
-
-
-def kinds_sharing_files(host: HostFacts, kind: str) -> set[str]:
-    """Return this kind, and any other that has the same certificate or key file. They can only be replaced together."""
-    own = set(paths_of(host, kind)[:2])
-    return {kind, *(other for other in configured_kinds(host) if own & set(paths_of(host, other)[:2]))}
-
-
-def _chain(host: HostFacts, kind: str) -> list[x509.Certificate]:
-    if kind in PAIRS:
-        return host.certificates.certificates_in(PAIRS[kind].cert)
-    return certificates_of(dict(host.ca.kubeadm.clients).get(kind, b"")) if host.ca.kubeadm else []
-
-
-def _bundle(host: HostFacts, kind: str) -> list[x509.Certificate]:
-    return host.certificates.certificates_in(PAIRS["peer" if kind == "peer" else "server"].ca)
-
-
-def _issuers(host: HostFacts, kind: str) -> list[x509.Certificate]:
-    return trusted_by(_chain(host, kind), _bundle(host, kind))
-
-
-def _missing_names(host: HostFacts, kind: str, leaf: x509.Certificate) -> list[str]:
-    advertised = (urlsplit(url).hostname or "" for url in PAIRS[kind].urls_in(host.conf)) if kind in PAIRS else ()
-    return [name for name in advertised if not matches_name(name, names_in(leaf))]
 
 
 def find_faults(host: HostFacts, reached: Mapping[str, HostFacts]) -> list[Fault]:
@@ -100,13 +68,13 @@ def find_faults(host: HostFacts, reached: Mapping[str, HostFacts]) -> list[Fault
 
 
 def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Iterator[tuple[str, str]]:
-    chain = _chain(host, kind)
-    if not _bundle(host, kind) or (kind in CLIENTS and not chain):
+    chain = chain_in_file(host, kind)
+    if not bundle_of(host, kind) or (kind in CLIENTS and not chain):
         return
     path, key_path, ca_path = paths_of(host, kind)
     if kind in PAIRS:
         cert, key = host.certificates.file(PAIRS[kind].cert), host.certificates.file(PAIRS[kind].key)
-        if cert is None or key is None or path in (key_path, ca_path) or (cert.there and not cert.readable):
+        if cert is None or key is None or (cert.there and not cert.readable):
             return
         if not (cert.there or key.there or host.has_data):
             return
@@ -116,18 +84,28 @@ def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Ite
         if key.pem and key.pem.split() != public_pem(chain[0]).split():
             yield "certificate-key-mismatch", f"{key_path} is not the key of {path}."
     leaf = chain[0]
-    if not _issuers(host, kind):
-        # If every server certificate is from another CA, that is by design, and clients may trust only that CA.
-        if kind != "server" or not _issuers(host, "peer") or any(_issuers(one, kind) for one in reached.values()):
+    if not is_trusted(host, kind):
+        is_self_signed = leaf in bundle_of(host, kind)
+        if not is_self_signed and (kind != "server" or not has_separate_server_ca(host, reached.values())):
             yield "certificate-untrusted", f"{path} is not signed by a CA in {ca_path}."
-    elif leaf.not_valid_after_utc < host.machine.time:
-        yield "certificate-expired", f"{path} expired on {leaf.not_valid_after_utc:%Y-%m-%d}."
-    elif leaf.not_valid_before_utc > host.machine.time and not check_clock(host):
-        yield NOT_YET_VALID, f"{path} is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC."
-    elif names := _missing_names(host, kind, leaf):
+        return
+    if not check_clock(host):
+        end = _end_of_file(host, kind)
+        if end < host.machine.time:
+            yield "certificate-expired", f"{path} expired on {end:%Y-%m-%d}."
+        if leaf.not_valid_before_utc > host.machine.time:
+            yield NOT_YET_VALID, f"{path} is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC."
+    if names := missing_names(host, kind, leaf):
         yield "certificate-name-missing", f"{path} is not valid for {', '.join(names)}."
-    elif kind in PAIRS and (usages := missing_usages(leaf, PAIRS[kind].usages)):
+    if kind in PAIRS and (usages := missing_usages(leaf, PAIRS[kind].usages)):
         yield "certificate-usage", f"The extendedKeyUsage of {path} lacks {', '.join(usages)}."
+
+
+def _end_of_file(host: HostFacts, kind: str) -> datetime:
+    """Return when a certificate ends, or an intermediate CA that its file presents, if that is earlier."""
+    leaf, *others = chain_in_file(host, kind)
+    presented = [ca for ca in Trust((), others).issuers_of(leaf) if not is_root(ca)]
+    return min(map(end_of, (leaf, *presented)))
 
 
 def find_expiring(host: HostFacts, days: int) -> list[Fault]:
@@ -135,24 +113,27 @@ def find_expiring(host: HostFacts, days: int) -> list[Fault]:
     now = host.machine.time
     expiring = []
     for kind in (*configured_kinds(host), *CLIENTS):
-        if not _issuers(host, kind):
+        if not is_trusted(host, kind):
             continue
-        end = _chain(host, kind)[0].not_valid_after_utc
+        end = _end_of_file(host, kind)
         if now < end <= now + timedelta(days=days):
             summary = f"{paths_of(host, kind)[0]} expires on {end:%Y-%m-%d %H:%M} UTC."
             expiring.append(Fault(kind, "certificate-expiring", summary))
     return expiring
 
 
-def check_ca_lasts(host: HostFacts, days: int) -> list[Problem]:
-    """Return a problem if the CA of one of the host's certificates expires within `days`. New ones would end with it."""
+def check_ca_lasts(host: HostFacts, days: int, reached: Mapping[str, HostFacts]) -> list[Problem]:
+    """Return a problem if any CA above one of the host's certificates expires within `days`. New ones would end with it."""
     limit = host.machine.time + timedelta(days=days)
     for kind in configured_kinds(host):
-        ends = [issuer.not_valid_after_utc for issuer in _issuers(host, kind)]
-        if ends and host.machine.time < max(ends) <= limit:
+        if not is_trusted(host, kind):
+            continue
+        issuers = trust_of(host, kind, reached.values()).issuers_of(chain_in_file(host, kind)[0])
+        first = min(issuers, key=end_of)
+        if host.machine.time < end_of(first) <= limit:
             summary = (
-                f"The CA in {paths_of(host, kind)[2]} expires on {max(ends):%Y-%m-%d %H:%M} UTC. "
-                "New certificates would stop working on that day too."
+                f"The CA {first.subject.rfc4514_string()!r}, on which {paths_of(host, kind)[0]} depends, expires on "
+                f"{end_of(first):%Y-%m-%d %H:%M} UTC. New certificates stop working on that day too."
             )
             remedy = f"Requorum cannot renew a CA. Renew it first, then rerun.\nSee {RENEWAL}."
             return [Problem("ca-expiring", host.name, summary, remedy)]
@@ -164,8 +145,8 @@ def check_foreign_expiring(host: HostFacts, days: int) -> list[Problem]:
     limit = host.machine.time + timedelta(days=days)
     problems = []
     for kind in PAIRS:
-        chain = _chain(host, kind)
-        if chain and not _issuers(host, kind) and chain[0].not_valid_after_utc <= limit:
+        chain = chain_in_file(host, kind)
+        if chain and not is_trusted(host, kind) and chain[0].not_valid_after_utc <= limit:
             summary = (
                 f"{paths_of(host, kind)[0]} expires on {chain[0].not_valid_after_utc:%Y-%m-%d %H:%M} UTC, "
                 "but it is not from a CA that etcd trusts on that port."
@@ -201,77 +182,26 @@ def _renewal_order(
     reached: Mapping[str, HostFacts], host: HostFacts, needed: Collection[str], client_names: Collection[str]
 ) -> CertificateOrder:
     kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
-    signers, faults = find_signers(host, kinds, reached)
-    order, subjects = new_order(host, kinds, signers, client_names), []
-    for kind in kinds:
-        common_name, kept = subject_to_keep(host, kind, reached)
-        # Local clients may use any address on which etcd listens.
-        listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
-        names = san_entries(host, {*client_names, *kept, *(listened & {*THIS_MACHINE})}) if kind in PAIRS else ()
-        subjects.append((kind, common_name or order.subject(kind)[0], names))
-    order = replace(order, subjects=tuple(subjects))
-    problems = [] if signers else check_can_sign(host, reached, kinds) or [no_signer_problem(host, kinds, faults)]
-    return replace(order, problems=(*problems, *check_order(order, reached)))
+    signers, _ = find_signers(host, kinds, reached)
+    # Local clients may use any address on which etcd listens.
+    listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
+    names = {*client_names, *(listened & {*THIS_MACHINE})}
+    order = replace(new_order(host, kinds, signers, names, reached, host), is_renewal=True)
+    return replace(order, problems=(*check_can_replace(host, reached, kinds), *check_order(order, reached)))
 
 
-def find_signers(
-    host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]
-) -> tuple[dict[str, Signer], list[str]]:
-    """Return a signer for each kind, all on one host, or else the faults of the keys found.
-
-    The CA of the old certificate signs again, because clients may trust no other. Every member with data must trust it.
-    """
-
-    def acceptable(kind: str) -> list[x509.Certificate]:
-        bundles = [bundle for one in reached.values() if one.has_data and (bundle := _bundle(one, kind))]
-        own = _issuers(host, kind) or _bundle(host, kind)
-        return [one for one in own if all(public_pem(one) in map(public_pem, bundle) for bundle in bundles)]
-
-    cas, all_faults = {kind: acceptable(kind) for kind in sorted(kinds)}, list[str]()
-    for facts in reached.values():
-        found = {kind: find_signer([facts], trusted, "every member") for kind, trusted in cas.items()}
-        signers = {kind: signer for kind, (signer, _) in found.items() if signer}
-        if len(signers) == len(cas):
-            return signers, []
-        all_faults += [fault for _, faults in found.values() for fault in faults]
-    return {}, list(dict.fromkeys(all_faults))
-
-
-def check_can_sign(host: HostFacts, reached: Mapping[str, HostFacts], also: Collection[str] = ()) -> list[Problem]:
-    """Return a problem if the host has certificates to replace, and no CA can sign them and the kinds in `also`."""
+def check_can_replace(host: HostFacts, reached: Mapping[str, HostFacts], also: Collection[str] = ()) -> list[Problem]:
+    """Return why the host's faulty certificates, and the kinds in `also`, cannot be signed or safely replaced."""
     kinds = sorted(kinds_to_replace(host, reached).union(also))
-    signers, faults = find_signers(host, kinds, reached)
-    if signers or not kinds:
+    if not kinds:
         return []
+    signers, faults = find_signers(host, kinds, reached)
+    if signers:
+        return check_replaceable(host, kinds, reached)
     directory = ca.FOLDER if host.ca.there else posixpath.dirname(paths_of(host, kinds[0])[2])
     reason, remedy = explain_no_signer(faults, directory)
     summary = f"Its certificates ({', '.join(kinds)}) cannot be issued again. {reason}"
     return [Problem("ca-unavailable", host.name, summary, f"{remedy} Then rerun.\nSee {RENEWAL}.")]
-
-
-def subject_to_keep(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> tuple[str, set[str]]:
-    """Return the common name, if any, and the SAN names that the new certificate takes from the old one.
-
-    The common name may be a user of etcd, and clients may use any of the names. But only what the cluster's CA has signed
-    is kept, and a certificate that was made for another host loses that host's names.
-    """
-    common_name, names = "", set[str]()
-    for one in sorted(kinds_sharing_files(host, kind)):  # The peer certificate's common name comes first.
-        if not _issuers(host, one):
-            continue
-        leaf, wrong = _chain(host, one)[0], set(host.move.old if host.move else ())
-        if _missing_names(host, one, leaf) and not names_in(leaf) & _own_names(host):
-            wrong |= set().union(*map(_own_names, reached.values())) - _own_names(host)
-        names |= names_in(leaf) - wrong
-        for attribute in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
-            if _SAFE_COMMON_NAME.fullmatch(old := str(attribute.value)) and old.lower() not in wrong:
-                common_name = common_name or old
-    return common_name, names
-
-
-def _own_names(host: HostFacts) -> set[str]:
-    advertised = (urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls))
-    return {name.lower() for name in (*advertised, host.name, host.machine.hostname, host.conf.name)} - {*THIS_MACHINE}
 
 
 def find_outdated(reached: Mapping[str, HostFacts]) -> list[str]:
@@ -303,23 +233,6 @@ def needs_restart(host: HostFacts) -> bool:
     pinned = (*host.unit.volumes, *host.conf.credentials, *(launch.volumes if launch else ()))
     paths = {path for kind in configured_kinds(host) for path in paths_of(host, kind)[:2]}
     return any(source in paths for source, _ in pinned) or (can.supported and not can.rereads_certificates)
-
-
-def check_renewable(host: HostFacts) -> list[Problem]:
-    """Return why new certificates could lock out the peers or clients of a member that now works."""
-    reasons = []
-    for kind in configured_kinds(host):
-        for leaf in _chain(host, kind)[:1]:
-            names = [str(attribute.value) for attribute in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-            if not all(map(_SAFE_COMMON_NAME.fullmatch, names)):
-                reasons.append(f"Requorum cannot keep the common name of the {kind} certificate.")
-    suites = host.conf.get("cipher-suites")
-    if "_ECDSA_" in suites and "_RSA_" not in suites:
-        reasons.append("`cipher-suites` allows only ECDSA, but new keys are RSA.")
-    if host.conf.is_unpublished:
-        reasons.append("etcd's client port is not published, so its new certificate could not be verified.")
-    remedy = "Renew this member's certificates with the tool that issued them."
-    return [Problem("renewal-unsafe", host.name, reason, remedy) for reason in reasons]
 
 
 def tls_addresses(conf: EtcdConfig, kind: str) -> list[str]:

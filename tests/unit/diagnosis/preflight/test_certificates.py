@@ -85,7 +85,8 @@ def problem(code: str, *reached: HostFacts) -> str:
 
 def test_new_host_gets_certificates_like_the_installers() -> None:
     (order,) = orders_for(SURVIVOR, host(1, leaf(1)), NEW)
-    assert order == CertificateOrder(
+    assert {order.subject(kind) for kind in order.kinds} == {(order.common_name, order.names)}
+    assert replace(order, contents=()) == CertificateOrder(
         host=name(2),
         kinds=("server", "peer"),
         files=(
@@ -322,7 +323,9 @@ def test_a_node_gets_a_missing_client_certificate_where_kubeadm_keeps_it():
 def test_a_node_without_the_ca_gets_certificates_like_kubeadms():
     (order,) = orders_for(FIRST_NODE, node(certificate("leaf"), trusted=None))
     assert (order.kinds, order.trusted) == (("server", "peer"), (("/etc/etcd/ca.crt", CA.decode()),))
-    assert order.subject("server") == ("m2", ("IP:10.0.0.12", "IP:127.0.0.1", "IP:::1", "DNS:m2", "DNS:localhost"))
+    kubeadms = ("IP:10.0.0.12", "IP:127.0.0.1", "IP:::1", "DNS:m2", "DNS:localhost")
+    assert (order.common_name, order.names) == ("m2", kubeadms)
+    assert order.subject("server") == ("leaf", (*kubeadms, f"DNS:{name(2)}"))  # The old certificate had these.
 
 
 @pytest.mark.parametrize(

@@ -141,7 +141,9 @@ def test_installing_saves_the_replaced_files(place: Place) -> None:
     place.path(CERT).write_text("old\n")
     assert install().do(place.shell)
     assert not install().do(place.shell)
-    assert place.read(CERT) == place.read(f"{FOLDER}/peer.crt")
+    assert ca.certificates_of(place.path(CERT).read_bytes()) == [
+        x509.load_pem_x509_certificate(place.path(f"{FOLDER}/peer.crt").read_bytes())
+    ]
     assert place.read(KEY) == place.read(f"{FOLDER}/peer.key")
     assert place.path(KEY).stat().st_mode & 0o777 == 0o600
     assert place.read(f"{ASIDE}{place.path(CERT)}") == "old\n"

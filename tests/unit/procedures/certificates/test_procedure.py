@@ -228,7 +228,8 @@ def awaited_restarts(run: Run, monkeypatch: pytest.MonkeyPatch) -> tuple[str, ..
     assert run.hosts(steps.old_files_in_use)
     for one in run.hosts(steps.old_files_in_use):
         host = SimpleNamespace(name=one, facts=run.reached[one], etcd=SimpleNamespace(name=one, log_advice=""))
-        steps.test_restart_with_certificates(host, SimpleNamespace(run=run, diagnosis=run.diagnosis))
+        authority = SimpleNamespace(check_trusted=lambda _: [])
+        steps.test_restart_with_certificates(host, SimpleNamespace(run=run, diagnosis=run.diagnosis), authority)
     return tuple(awaited)
 
 

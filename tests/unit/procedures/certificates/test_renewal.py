@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -132,20 +131,6 @@ def test_a_resumed_run_restarts_no_member_unless_that_is_still_safe(
     assert resumed.hosts(faulty_certificates) == ()
 
 
-def test_refused_if_the_common_name_would_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rules, "_SAFE_COMMON_NAME", re.compile("another name"))
-    assert codes(renewal()) == {"renewal-unsafe"}
-
-
-@pytest.mark.parametrize(("kind", "is_refused"), [("ECDSA", True), ("RSA", False)])
-def test_refused_if_no_cipher_suite_fits_the_new_keys(
-    monkeypatch: pytest.MonkeyPatch, kind: str, is_refused: bool
-) -> None:
-    monkeypatch.setattr(rules, "configured_kinds", lambda _: ())
-    conf = SimpleNamespace(get={"cipher-suites": f"TLS_ECDHE_{kind}_WITH_AES_128_GCM_SHA256"}.get, is_unpublished=False)
-    assert bool(rules.check_renewable(replace(healthy(0), conf=conf))) is is_refused
-
-
 def test_the_step_fails_if_the_member_keeps_its_old_certificate(monkeypatch: pytest.MonkeyPatch) -> None:
     run = renewal()
     (name,) = names(0)
@@ -156,6 +141,7 @@ def test_the_step_fails_if_the_member_keeps_its_old_certificate(monkeypatch: pyt
     host = SimpleNamespace(name=name, facts=run.reached[name], etcd=SimpleNamespace(log_advice=""))
     authority = SimpleNamespace(is_renewing=lambda _: False, faults_now=lambda _: [], check_served=lambda _: ["old"])
     authority.check_reachable = lambda _: []
+    authority.renewal_advice = lambda _, may_abort=True: ""
     asked = []
     authority.check_accepted_by = lambda _, other: asked.append(other) or []
     steps.test_renew_certificates(host, SimpleNamespace(diagnosis=run.diagnosis, member=str), authority)

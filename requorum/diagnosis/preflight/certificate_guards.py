@@ -1,0 +1,88 @@
+"""Find the certificates that cannot be replaced without losing something that works.
+
+Invariant: a renewal, a repair, a new address and a join all pass these guards before their first change.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+
+from cryptography import x509
+
+from requorum.diagnosis.preflight.certificate_contents import (
+    ATTRIBUTES,
+    DEFAULT_KEY,
+    OTHER_NAMES,
+    alternative_names,
+    find_kept_certificates,
+    key_type_of,
+)
+from requorum.diagnosis.preflight.certificate_files import has_separate_server_ca, paths_of, trust_of, written_files
+from requorum.facts.host import HostFacts
+from requorum.facts.pki.certificates import OUTGOING, PAIRS
+from requorum.problems import Problem
+
+_SAFE_ENTRY = re.compile(r"[A-Za-z0-9.:*_/@%+~=-]+")
+"""What openssl's configuration takes literally in a list of names."""
+
+
+def check_replaceable(host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]) -> list[Problem]:
+    """Return why new certificates of these kinds could lock out the host's peers or clients."""
+    reasons = []
+    for kind in kinds:
+        old = find_kept_certificates(host, kind, trust_of(host, kind, reached.values()))
+        reasons += _check_other_uses(host, kind)
+        reasons += _check_shared_key(host, old)
+        for old_kind, leaf in old.items():
+            reasons += _check_content(paths_of(host, old_kind)[0], leaf)
+        if kind in PAIRS:
+            reasons += _check_cipher_suites(host, list(old.values()))
+    if "server" in kinds and has_separate_server_ca(host, reached.values()):
+        path, _, bundle = paths_of(host, "server")
+        reasons.append(f"{path} is from a CA that is not in {bundle}, and clients may trust only that CA.")
+    remedy = "Replace this member's certificates with the tool that issued them, then rerun."
+    return [Problem("renewal-unsafe", host.name, reason, remedy) for reason in dict.fromkeys(reasons)]
+
+
+def _check_other_uses(host: HostFacts, kind: str) -> Iterator[str]:
+    """Yield a reason if a file to replace is also a CA bundle, or has the key of a certificate that stays."""
+    written = written_files(host, kind)
+    files = host.certificates
+
+    def is_written(setting: str) -> bool:
+        file = files.file(setting)
+        return file is not None and files.resolve(file.path) in written
+
+    path = paths_of(host, kind)[0]
+    for pair in PAIRS.values():
+        if is_written(pair.ca):
+            yield f"Replacing {path} would also change the trusted CAs in {host.conf.spell(pair.ca)}."
+    for pair in OUTGOING.values():
+        if is_written(pair.cert) != is_written(pair.key):
+            yield f"Replacing {path} would leave {host.conf.spell(pair.cert)} without its key."
+
+
+def _check_shared_key(host: HostFacts, old: Mapping[str, x509.Certificate]) -> Iterator[str]:
+    """Yield a reason if two certificates with one key file differ in more than one new certificate can cover."""
+    if len({(leaf.subject, leaf.issuer) for leaf in old.values()}) > 1:
+        paths = " and ".join(paths_of(host, kind)[0] for kind in old)
+        yield f"{paths} share a key, but have different subjects or issuers. Requorum cannot keep both."
+
+
+def _check_content(path: str, leaf: x509.Certificate) -> Iterator[str]:
+    for attribute in leaf.subject:
+        if attribute.oid not in ATTRIBUTES or not str(attribute.value).isprintable():
+            yield f"Requorum cannot keep {attribute.rfc4514_string()!r} in the subject of {path}."
+    for name in alternative_names(leaf):
+        if isinstance(name, (x509.DNSName, x509.IPAddress)):
+            continue
+        if type(name) not in OTHER_NAMES or not _SAFE_ENTRY.fullmatch(name.value):
+            yield f"Requorum cannot keep the alternative name {name.value!r} of {path}."
+
+
+def _check_cipher_suites(host: HostFacts, old: list[x509.Certificate]) -> Iterator[str]:
+    key = (key_type_of(old[0]) if old else "") or DEFAULT_KEY
+    suites = host.conf.get("cipher-suites")
+    if key.startswith("rsa:") and "_ECDSA_" in suites and "_RSA_" not in suites:
+        yield "`cipher-suites` allows only ECDSA, but the new key would be RSA."
