@@ -11,6 +11,7 @@ import sys
 import tracemalloc
 from collections.abc import Callable
 from itertools import repeat
+from pathlib import Path
 
 import pytest
 
@@ -110,6 +111,21 @@ def test_a_healthy_start_is_no_fault(pipe: Pipe, capsys: pytest.CaptureFixture[s
     assert cli.main(["explain", "-"]) == 1
     assert capsys.readouterr().out.startswith("Requorum recognizes no current fault")
     assert current_names(HEALTHY_START, HEALTHY_START.splitlines()[3]) == ["no-leader"]
+
+
+@pytest.mark.parametrize("release", ["3.2", "3.3", "3.4", "3.5", "3.6"])
+def test_snapshots_purges_and_compactions_are_no_fault(release: str) -> None:
+    recorded = Path(__file__).with_name("routine_messages.txt").read_bytes().splitlines()
+    lines = [line.partition(b" ")[2] for line in recorded if line.startswith(release.encode())]
+    assert len(lines) > 10
+    assert [line for line in lines if current_names(line)] == []
+    assert current_names(b"\n".join([b"etcdserver: no leader", *lines])) == ["no-leader"]
+
+
+def test_a_peer_that_has_restarted_is_no_failed_join() -> None:
+    stopping = b"E | rafthttp: failed to dial 205e on stream Message (peer 205e failed to find local node 9116)\n"
+    assert current_names(stopping) == ["join-failed"]
+    assert current_names(stopping, b"I | rafthttp: peer 205e4d66cb5bdf82 became active") == []
 
 
 def test_empty_input_lists_the_codes(pipe: Pipe, capsys: pytest.CaptureFixture[str]) -> None:

@@ -188,7 +188,8 @@ def _interpret(longest_phrases: frozenset[bytes]) -> _Meaning:
         rules += _rules_with(longest)
     ends = tuple(situation for phrase in present for situation in _situations_ended_by(phrase))
     fitting = [(rule.rank, rule.quoted) for rule in rules if rule.phrases <= present]
-    if not fitting or not present.isdisjoint(map(_words_of, ROUTINE)):
+    is_routine = any(present.issuperset(map(_words_of, _phrases_of(sign))) for sign in ROUTINE)
+    if not fitting or is_routine:
         return _Meaning(None, "", ends)
     rank, phrase = min(fitting)
     return _Meaning(SITUATIONS[rank], phrase, ends)

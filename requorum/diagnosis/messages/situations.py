@@ -39,8 +39,13 @@ def _each_with(phrases: tuple[str, ...], *contexts: str) -> list[Sign]:
     return [(phrase, context) for phrase in phrases for context in contexts]
 
 
-ROUTINE = ("check file permission", "cannot monitor file descriptor usage")
-"""A line with one of these phrases shows nothing."""
+ROUTINE: tuple[Sign, ...] = (
+    "check file permission",
+    "cannot monitor file descriptor usage",
+    ("compaction:<revision", "has been compacted"),  # Two compactors have chosen the same revision.
+    ("failed to lock file", "already locked"),  # The purge has reached a WAL segment that is still in use.
+)
+"""A line with one of these signs shows nothing."""
 _READY = ("ready to serve client requests", "etcd data store connection OK")
 _SERVES = (*messages.HAS_LEADER, *_READY)
 _MISSING = ("no such file or directory",)
@@ -134,7 +139,7 @@ SITUATIONS = (
         f"The database is older than the member's Raft snapshot, as after a power cut or a partial restore. {_KEEP_FILES}",
         _CRASHES,
         (
-            *messages.DATABASE_BEHIND_SNAPSHOT, "snapshot file doesn't exist", "SNAPSHOT-INDEX",
+            *messages.DATABASE_BEHIND_SNAPSHOT, "snapshot file doesn't exist", "failed to find [SNAPSHOT-INDEX]",
             "of the backend is missing", "does not match with snapshot", "database snapshot file path error",
         ),
     ),
@@ -268,7 +273,7 @@ SITUATIONS = (
             "failed to find member", "failed to find remote peer in cluster", "failed to find local node",
             "etcdserver: member not found", "removed all voters",
         ),
-        ended_by=(*_READY, "promote member", "promoted member", "peer became active"),
+        ended_by=(*_READY, "promote member", "promoted member", "became active"),
     ),
     Situation(
         "settings-wrong", "etcd rejects its settings", ("error verifying flags", "couldn't find local name"),
