@@ -15,7 +15,11 @@ from requorum.decisions import UNDECIDED, Decisions
 REBUILD = Decisions(accept_loss=True)
 """What the gate takes a restore or a salvage for: it gives up the data that the members have now."""
 
-ETCD_GUIDE = "etcd's own disaster recovery guide (https://etcd.io/docs/latest/op-guide/recovery/)"
+ETCD_GUIDE = (
+    "etcd's own guides (https://etcd.io/docs/latest/op-guide/). If the cluster has quorum, replace only the failed "
+    "members. If quorum is lost for good, restore a snapshot, which loses every later write"
+)
+"""Completes a sentence that begins with "Follow"."""
 BUG_REPORT = (
     "Send the output of `requorum --version`, the command with its output, and the run's report.html and journal.jsonl. "
     "Look through them first. The run directory can hold secrets: never send its backup/, which has data and private keys."

@@ -19,7 +19,7 @@ from requorum.facts.deployment import container_engine
 from requorum.facts.deployment.config_files import Files
 from requorum.facts.deployment.discovery import Discovered
 from requorum.facts.deployment.discovery_errors import UnreadFileError
-from requorum.facts.deployment.offline import find_data_dir, salvage_command
+from requorum.facts.deployment.offline import advise_while_serving, find_data_dir, salvage_command
 from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
@@ -164,7 +164,8 @@ def _refusal(host: str, project: Project, services: Sequence[str], data_dirs: Se
         else:
             commands.append(f"  docker compose {project.options()} cp {shlex.quote(service)}:DATA_DIR {copy}")
     remedy = [
-        "If the cluster has lost quorum, stop all its members and copy their data. "
+        advise_while_serving(),
+        "If quorum is lost for good, stop all members and copy their data. "
         "Leave out the copy of a member whose data is gone, and run these lines together, as root on the host:",
         " &&\n".join(commands),
     ]
@@ -175,6 +176,7 @@ def _refusal(host: str, project: Project, services: Sequence[str], data_dirs: Se
     remedy += [
         "Make a snapshot from the copies, on any machine that has Requorum:",
         f"  {salvage_command('etcd-copies')}",
-        f"Then restore it for each member with `etcdutl snapshot restore`, following the steps in {GUIDE}.",
+        f"Then restore it for each member with `etcdutl snapshot restore`, following the steps in {GUIDE}. "
+        "That loses every write that the copies lack.",
     ]
     return Problem("several-members-on-host", host, summary, "\n".join(remedy))

@@ -10,6 +10,7 @@ import posixpath
 import re
 import shlex
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from requorum import invocation
 from requorum.etcd.config import bitnami
@@ -18,22 +19,37 @@ from requorum.etcd.config.shell import SHELLS
 from requorum.facts.containers.docker import ENGINE, Container, is_member_command, members
 from requorum.facts.deployment import distributions
 from requorum.facts.deployment.discovery import MEMBER_NAME, Discovered
-from requorum.facts.deployment.offline import advise_salvage, find_data_dir
-from requorum.problems import ETCD_GUIDE, Problem
+from requorum.facts.deployment.offline import REPLACE_MEMBER, RESTORE_SNAPSHOT, advise_by_hand, find_data_dir
+from requorum.problems import Problem
 
-_ORCHESTRATORS = {
-    "io.rancher.rke.container.name": (
+
+@dataclass(frozen=True)
+class _Orchestrator:
+    """A program that manages containers."""
+
+    name: str
+    label: str
+    """It sets this label on its containers."""
+    replace: str
+    restore: str
+
+
+_ORCHESTRATORS = (
+    _Orchestrator(
         "RKE",
-        "Restore a snapshot with RKE:\n  rke etcd snapshot-restore --name SNAPSHOT",
+        "io.rancher.rke.container.name",
+        replace="Remove only the failed node from the cluster, in cluster.yml and with `rke up`, or in Rancher. "
+        "Then move its etcd data aside, and add it again.",
+        restore="RKE takes it from /opt/rke/etcd-snapshots:\n  rke etcd snapshot-restore --name SNAPSHOT",
     ),
-    "com.docker.swarm.service.name": (
+    _Orchestrator(
         "Docker Swarm",
-        f"Stop the services with `docker service scale`, and follow {ETCD_GUIDE}.",
+        "com.docker.swarm.service.name",
+        replace=REPLACE_MEMBER,
+        restore=f"Stop the services with `docker service scale`. {RESTORE_SNAPSHOT}",
     ),
-}
-"""The name of each program that manages containers, and how its etcd is recovered, by the label that it sets."""
+)
 
-BY_HAND = f"{ETCD_GUIDE}, which uses `etcdutl snapshot restore`"
 _OTHER_UNIT = "If a systemd unit runs the member that you mean, name it with `unit` in the inventory or `init --unit`."
 _MEMBER_VARIABLES = {"ETCD_LISTEN_PEER_URLS", "ETCD_INITIAL_ADVERTISE_PEER_URLS", "ETCD_CONFIG_FILE"}
 
@@ -116,21 +132,23 @@ def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
     containers = likely_members(found)
     if problem := distributions.find_distribution(host, traces):
         return problem
-    for label, (name, tool) in _ORCHESTRATORS.items():
-        if managed := [one for one in containers if label in one.labels]:
-            remedy = f"{tool}\n{_advise_salvage(managed)}"
-            return Problem("etcd-managed-elsewhere", host, f"{name} manages etcd here: {_listed(managed)}.", remedy)
+    for tool in _ORCHESTRATORS:
+        if managed := [container for container in containers if tool.label in container.labels]:
+            summary = f"{tool.name} manages etcd here: {_listed(managed)}."
+            remedy = advise_by_hand(*_data_dirs(managed), replace=tool.replace, restore=tool.restore)
+            return Problem("etcd-managed-elsewhere", host, summary, remedy)
     if len(containers) > 1:
         summary = f"Several containers run etcd here: {_listed(containers)}. Requorum supports one member per host."
-        remedy = f"If they are members of one cluster, follow {BY_HAND}.\n{_advise_salvage(containers)}\n{_OTHER_UNIT}"
+        remedy = f"{_OTHER_UNIT}\nIf they are members of one cluster, recover it by hand. "
+        remedy += advise_by_hand(*_data_dirs(containers))
         return Problem("several-members-on-host", host, summary, remedy)
     if "pod" in traces and not (containers or found.data or found.moved_manifests):
         return _stateful_set(host, traces["pod"], traces.get("pod-data", ()))
     return None
 
 
-def _advise_salvage(containers: Sequence[Container]) -> str:
-    return advise_salvage(*(find_data_dir(one.created) for one in containers))
+def _data_dirs(containers: Sequence[Container]) -> list[str]:
+    return [find_data_dir(container.created) for container in containers]
 
 
 def _listed(containers: Sequence[Container]) -> str:
@@ -150,8 +168,9 @@ def _stateful_set(host: str, pods: Sequence[str], data_dirs: Sequence[str]) -> P
     remedy = [
         "Requorum recovers it through kubectl instead of SSH (docs/guides/statefulset.md). Write an inventory for that:",
         *sorted(commands),
-        f"If a Kubernetes operator owns it, use that operator's own recovery. {advise_salvage(*data_dirs)}",
         _OTHER_UNIT,
+        "If a Kubernetes operator owns it, use that operator's own procedures.",
+        advise_by_hand(*data_dirs, replace="Have the operator replace only the failed members.", restore="").rstrip(),
     ]
     return Problem(
         "etcd-managed-elsewhere",
@@ -182,8 +201,7 @@ def other_root(host: str, pid: int, path: str) -> Problem:
         host,
         f"etcd (process {pid}) has another root directory, and its {path} is not the host's {path}. "
         "Outside Docker and Podman, Requorum needs etcd's paths to be the same on the host.",
-        f"While that process runs, the host can read it at /proc/{pid}/root{path}.\n"
-        f"Follow {BY_HAND}.\n{advise_salvage()}",
+        f"While that process runs, the host can read it at /proc/{pid}/root{path}.\n{advise_by_hand()}",
     )
 
 
@@ -192,7 +210,7 @@ def rootless(host: str, evidence: str) -> Problem:
         "runtime-unsupported",
         host,
         f"etcd is run by rootless Podman ({evidence}). Requorum supports Podman only when root runs it.",
-        f"Follow {ETCD_GUIDE} as that user. `podman unshare` gives access to the data.\n" + advise_salvage(),
+        f"Work as that user. `podman unshare` gives access to the data.\n{advise_by_hand()}",
     )
 
 
@@ -207,8 +225,8 @@ def check_command(
     is_bitnami = _BITNAMI_IMAGE.search(image) or any(f"{path}/".startswith("/bitnami/") for path in mounts)
     is_direct = "etcd" in map(posixpath.basename, words[:2])
     if bitnami.RUN_SCRIPT in words or (is_bitnami and not is_direct):
-        tool = "Restore a snapshot with the image's own `ETCD_START_FROM_SNAPSHOT` setting, as Bitnami documents."
-        return _script_refusal(host, image, "Bitnami's entry script", data_dir, tool)
+        restore = "Use the image's own `ETCD_START_FROM_SNAPSHOT` setting, as Bitnami documents."
+        return _script_refusal(host, image, "Bitnami's entry script", data_dir, restore)
     return _script_refusal(host, image, "a command", data_dir) if re.search(_CHANGE, " ".join(words)) else None
 
 
@@ -240,12 +258,13 @@ def check_wrapper(host: str, launcher: str, text: str) -> Problem | None:
     if not re.search(_CHANGE, text):
         return None
     summary = f"etcd is started through {launcher}, whose command or script adds or removes members by itself."
-    remedy = f"Remove `member add` and `member remove` from it, and rerun. Or follow {BY_HAND}.\n{advise_salvage()}"
+    remedy = f"Remove `member add` and `member remove` from it, and rerun. Or recover by hand.\n{advise_by_hand()}"
     return Problem("entry-script-changes-members", host, summary, remedy)
 
 
-def _script_refusal(
-    host: str, image: str, what: str, data_dir: str, tool: str = f"Follow the image's documentation, or {BY_HAND}."
-) -> Problem:
+def _script_refusal(host: str, image: str, what: str, data_dir: str, restore: str = RESTORE_SNAPSHOT) -> Problem:
     summary = f"The container of {image} starts etcd through {what}, which adds or removes members by itself."
-    return Problem("entry-script-changes-members", host, summary, f"{tool}\n{advise_salvage(data_dir)}\n{_DIRECTLY}")
+    by_hand = advise_by_hand(
+        data_dir, replace="Replace only the failed members, as the image documents.", restore=restore
+    )
+    return Problem("entry-script-changes-members", host, summary, f"{_DIRECTLY} Or recover by hand.\n{by_hand}")

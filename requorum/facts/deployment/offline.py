@@ -1,4 +1,7 @@
-"""Advise `requorum salvage` for a deployment that Requorum cannot recover in place."""
+"""Advise the operator of a deployment that Requorum cannot recover in place.
+
+Invariant: the state of such a cluster is unknown. So advice that loses data states its condition, and follows the milder ways.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,11 @@ from requorum.etcd.config.values import parse_flags
 GUIDE = "docs/guides/files.md"
 DISTRIBUTIONS_GUIDE = "docs/guides/k3s.md"
 _UNKNOWN = "DATA_DIR"
+REPLACE_MEMBER = (
+    "Replace only the failed members, one at a time, with `etcdctl member remove` and `member add` "
+    "(https://etcd.io/docs/latest/op-guide/runtime-configuration/)."
+)
+RESTORE_SNAPSHOT = "Use `etcdutl snapshot restore` (https://etcd.io/docs/latest/op-guide/recovery/)."
 
 
 def salvage_command(*paths: str) -> str:
@@ -30,10 +38,34 @@ def advise_salvage(*paths: str) -> str:
     )
 
 
+def advise_while_serving(replace: str = REPLACE_MEMBER) -> str:
+    """Return the ways that lose nothing. `replace` says how a failed member is replaced."""
+    return (
+        "First start any member that is only stopped. "
+        f"If the cluster has quorum then, nothing is lost, and no restore is needed. {replace}"
+    )
+
+
+def advise_by_hand(*paths: str, replace: str = REPLACE_MEMBER, restore: str = RESTORE_SNAPSHOT) -> str:
+    """Return the ways to recover without Requorum, from the mildest to the one that can lose data.
+
+    Args:
+        paths: The data directories on the host, as for `salvage_command`.
+        replace: How a failed member is replaced while the others serve.
+        restore: How a snapshot is restored.
+    """
+    return (
+        f"{advise_while_serving(replace)}\n"
+        f"If quorum is lost for good, the members' data is usually newer than any backup. {advise_salvage(*paths)}\n"
+        f"Only then restore the newest snapshot, which loses every later write. {restore}"
+    )
+
+
 def advise_talos(address: str) -> str:
     """Return the advice for a host without SSH. Talos has none, so it cannot be recognized."""
     return (
-        f"If the host runs Talos, which has no SSH, make a snapshot from a copy of its data ({DISTRIBUTIONS_GUIDE}):\n"
+        f"If the host runs Talos, which has no SSH, see {DISTRIBUTIONS_GUIDE}. If the cluster has quorum, replace only the "
+        "failed nodes. If quorum is lost for good, make a snapshot from a copy of the data:\n"
         f"  talosctl -n {shlex.quote(address)} copy /var/lib/etcd etcd-data\n"
         f"  {salvage_command('etcd-data')} --bump"
     )

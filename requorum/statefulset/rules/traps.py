@@ -76,8 +76,9 @@ def check_owner(workload: Workload) -> Iterator[Problem]:
                 f"The {owner['kind']} {owner['name']} owns this StatefulSet, and its operator would undo any repair."
             )
             remedy = (
-                "Use that operator's own recovery. If it needs a snapshot, `requorum backup` saves one from a "
-                "cluster with quorum, and `requorum salvage` makes one from copies of the volumes."
+                "Use that operator's own procedures. If the cluster has quorum, have it replace only the failed members. "
+                "If quorum is lost for good, have it restore a snapshot, which loses every later write. "
+                "`requorum salvage` makes the newest possible snapshot from copies of the volumes."
             )
             yield Problem("etcd-managed-elsewhere", "", summary, remedy)
 
