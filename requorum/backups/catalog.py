@@ -1,12 +1,19 @@
-"""Open the backups at a location, and remove old ones."""
+"""Open the backups at a location, and remove old ones.
+
+Invariant: a backup is removed only on evidence that a kept one continues its history. Whatever is then only in the old
+backup, clients have changed or deleted.
+"""
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from requorum import invocation
 from requorum.backups import format as backup_dir
+from requorum.backups.comparison import Comparison
 from requorum.backups.format import Backup, Folder, LocalFolder
 from requorum.backups.stores.base import Store, StoreError
 from requorum.backups.stores.directory import DirectoryStore
@@ -16,6 +23,10 @@ from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.location import Location
 
 _MOVE_IT = "It may be the only copy of that data. Delete it only if you no longer need the data."
+_BROKEN_HISTORY = (
+    "When the next backup was taken, nothing showed that the cluster had continued its history. "
+    "The members may have been restored by hand, or have got an older copy of their data."
+)
 
 
 def backups_location(configured: Location | None) -> Location:
@@ -51,29 +62,45 @@ class Pruned:
     """The backups with data that the cluster lacks, or may lack."""
 
 
-def prune(store: Store, new: Backup, keep: int, unread: dict[str, StoreError] | None = None) -> Pruned:
+def prune(
+    store: Store,
+    new: Backup,
+    keep: int,
+    unread: dict[str, StoreError] | None = None,
+    compare: Callable[[Backup], Comparison] | None = None,
+) -> Pruned:
     """Remove the backups before the newest `keep`, of which `new` is the first. Raises OSError.
 
     `unread` is as for `Store.backups`. Such a manifest may have the only record of a restore or a revision bump, so the
-    backups before it stay.
+    backups before it stay. `compare` compares a backup with the cluster, if no comparison is recorded.
     """
     unread = {} if unread is None else unread
     listed = store.backups(unread=unread)
     older = [one for one in listed if max(unread, default="") < one.location.name < new.location.name]
     own_ids = {new.manifest.cluster_id, *new.manifest.predecessors}
     kept, pruned = [new], Pruned()
-    checked: dict[Location, bool] = {}
+    checked = {new.location: True}
 
     def is_intact(backup: Backup) -> bool:
         if backup.location not in checked:  # this reads the whole backup
             checked[backup.location] = not backup.damage()
         return checked[backup.location]
 
+    def find_doubt(backup: Backup) -> str:
+        """An earlier comparison stands, because the signs of another history fade with time."""
+        is_postponed = any(backup.name in later.manifest.uncompared for later in listed)
+        if compare is None or (backup.manifest.last_writes and not is_postponed):
+            return _BROKEN_HISTORY
+        comparison = compare(backup)
+        return "" if comparison.is_same_history else comparison.reason
+
     # While a loss is neither repaired nor accepted, every backup from before it stays.
     last_before_loss = max((*new.manifest.lacks, *new.manifest.uncompared), default="")
+    protected = []
     for backup in list(older):
         if backup.name <= last_before_loss or backup.name in new.manifest.given_up:
             older.remove(backup)
+            protected.append(backup)
             pruned.with_lost_data.append(backup.location)
 
     for backup in older:
@@ -81,15 +108,19 @@ def prune(store: Store, new: Backup, keep: int, unread: dict[str, StoreError] | 
             continue
         if len(kept) < keep:
             kept += [] if backup.damage(hashes=False) else [backup]
-        elif _is_last_before_loss(backup, new, kept, is_intact):
-            kept.append(backup)
+            continue
+        is_superseded = _is_superseded(backup, [*kept, *protected], is_intact)
+        if not is_superseded and _is_before_recovery(backup, new):
             pruned.before_restore.append(backup.location)
         elif reason := _reason_to_keep(backup, new, kept):
-            kept.append(backup)
             pruned.warnings.append(f"{backup.location.name} was not removed: {reason}. {_MOVE_IT}")
+        elif not is_superseded and (doubt := find_doubt(backup)):
+            pruned.warnings.append(_describe_doubt(backup, new, doubt))
         else:
             store.remove(backup)
             pruned.removed.append(backup.location)
+            continue
+        kept.append(backup)
     pruned.warnings += [
         f"{one.location.name} was not removed: it is of cluster {one.manifest.cluster_id}, and nothing shows that "
         f"cluster {new.manifest.cluster_id} has replaced that one. {_MOVE_IT}"
@@ -99,29 +130,34 @@ def prune(store: Store, new: Backup, keep: int, unread: dict[str, StoreError] | 
     return pruned
 
 
-def _is_last_before_loss(old: Backup, new: Backup, kept: list[Backup], is_intact: Callable[[Backup], bool]) -> bool:
-    """Return whether a backup may have writes that a restore or a forced start undid, and that no kept backup has."""
+def _is_before_recovery(old: Backup, new: Backup) -> bool:
+    """Return whether a backup may have writes that a recorded restore or forced start undid."""
     own = old.manifest
-    later = [one for one in new.manifest.bumps if one.cluster_id == own.cluster_id and one not in own.bumps]
-    lossy = [bump for bump in later if own.revision > bump.revision]
-    for bump in lossy:
-        # A backup that was taken during the recovery has the raised revision, but does not list the bump yet.
-        raised = bump.revision + bump.amount
-        kept = [
-            one for one in kept if bump not in one.manifest.bumps and not own.revision < raised <= one.manifest.revision
-        ]
-    return (bool(lossy) or own.cluster_id in new.manifest.predecessors) and not _is_superseded(old, kept, is_intact)
+    for bump in new.manifest.bumps:
+        if bump.cluster_id == own.cluster_id and bump.revision < own.revision and bump not in own.bumps:
+            return True
+    return own.cluster_id in new.manifest.predecessors
 
 
 def _is_superseded(old: Backup, kept: list[Backup], is_intact: Callable[[Backup], bool]) -> bool:
-    """Return whether a complete, undamaged backup with the same cluster ID and at least the same revision is kept."""
-    return any(
-        one.manifest.cluster_id == old.manifest.cluster_id
-        and one.manifest.revision >= old.manifest.revision
-        and old.name not in one.manifest.lacks
-        and not one.manifest.v2_error
-        and is_intact(one)
-        for one in kept
+    """Return whether a later backup of the same history is kept, and is complete and undamaged."""
+    for backup in kept:
+        later = backup.manifest
+        is_same_history = (later.cluster_id, later.history) == (old.manifest.cluster_id, old.manifest.history)
+        is_later = backup.name > old.name and later.revision >= old.manifest.revision
+        if is_same_history and is_later and old.name not in later.lacks and not later.v2_error and is_intact(backup):
+            return True
+    return False
+
+
+def _describe_doubt(old: Backup, new: Backup, doubt: str) -> str:
+    words = ["diff", str(old.location), str(new.location)]
+    if old.manifest.is_encrypted or new.manifest.is_encrypted:
+        words += ["--identity", "KEY_FILE"]
+    return (
+        f"{old.name} was not removed: it is unknown whether a later backup has its data. {doubt} "
+        "Delete it only if you need nothing that it alone has. To see which keys differ, run:\n"
+        f"  {invocation.subcommand(shlex.join(words))}"
     )
 
 

@@ -78,6 +78,32 @@ class Landmarks:
 
 
 @dataclass(frozen=True)
+class Write:
+    """The last write to a key, without its name or value."""
+
+    key: str
+    """The result of `landmarks.describe_key`."""
+    revision: int
+    version: int
+
+
+@dataclass(frozen=True)
+class LastWrites:
+    """The keys of a snapshot that were written last."""
+
+    writes: tuple[Write, ...]
+    """In the order of their revisions."""
+    last_created: str
+    """The result of `landmarks.describe_key` for the youngest key without a lease; empty if there is none."""
+
+    @property
+    def last_creation(self) -> int:
+        """The revision at which that key was created."""
+        revision = self.last_created.partition(":")[0]
+        return int(revision) if revision.isdecimal() else 0
+
+
+@dataclass(frozen=True)
 class Manifest:
     cluster: str
     """The inventory's name for the cluster."""
@@ -120,6 +146,12 @@ class Manifest:
     """The names of earlier backups with data whose loss was accepted. `--keep` never removes them."""
     landmarks: Landmarks | None = None
     """None if the release that took the backup did not compare the cluster with earlier ones."""
+    last_writes: LastWrites | None = None
+    """None if the release that took the backup did not record them."""
+    continues_since: str = ""
+    """The `stamp` of the earliest backup whose history this one is known to continue; empty if there is none."""
+    peer_urls: tuple[str, ...] = ()
+    """Those of all members. They distinguish two clusters on the same hosts."""
 
     @property
     def is_encrypted(self) -> bool:
@@ -138,6 +170,11 @@ class Manifest:
     def stamp(self) -> str:
         """The time as in the names of backups and runs. Such texts sort in the order of time."""
         return f"{self.taken_at:%Y%m%dT%H%M%SZ}"
+
+    @property
+    def history(self) -> str:
+        """The name of an unbroken line of backups, each of which continues all the earlier ones."""
+        return self.continues_since or self.stamp
 
     @property
     def has_v2(self) -> bool:

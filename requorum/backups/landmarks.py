@@ -7,7 +7,6 @@ same `create_revision`. That holds after any write, deletion and compaction, but
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
 from pathlib import Path
 
 from requorum.backups.database_file import FileImage
@@ -32,8 +31,9 @@ def read_landmarks(snapshot: Path) -> Landmarks:
         store = SnapshotStore(FileImage(file))
         up_to = store.db.revision
         oldest: dict[str, int] = {}
-        for key, create_revision in _list_creations(store):
-            if create_revision > up_to:
+        for _, _, record in store.records():
+            key, create_revision = read_creation(record)
+            if not 0 < create_revision <= up_to:
                 continue
             oldest[describe_key(key, create_revision)] = create_revision
             if len(oldest) > 2 * COUNT:
@@ -43,13 +43,13 @@ def read_landmarks(snapshot: Path) -> Landmarks:
     return Landmarks(up_to, " ".join(sorted(oldest, key=oldest.__getitem__)))
 
 
-def _list_creations(store: SnapshotStore) -> Iterator[tuple[bytes, int]]:
-    """Yield each record's key and `create_revision`, which are its first two fields. A deletion has only the first."""
-    for _, _, record in store.records():
-        key = user_key(record)
-        after_key = 1 + len(as_varint(len(key))) + len(key)
-        if key and record[after_key : after_key + 1] == _CREATE_REVISION_TAG:
-            yield key, varint(record, after_key + 1)[0]
+def read_creation(record: bytes) -> tuple[bytes, int]:
+    """Return a record's key and `create_revision`, which are its first two fields. A deletion has 0 for the second."""
+    key = user_key(record)
+    after_key = 1 + len(as_varint(len(key))) + len(key)
+    if key and record[after_key : after_key + 1] == _CREATE_REVISION_TAG:
+        return key, varint(record, after_key + 1)[0]
+    return key, 0
 
 
 def _keep_oldest(create_revisions: dict[str, int]) -> int:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import CommandRan
+from requorum.audit.times import parse_time
 from requorum.backups.format import JOURNAL, Backup, Manifest, SavedFile
 from requorum.backups.staging import Staging
 from requorum.diagnosis.preflight.capacity import CORRUPT
@@ -74,6 +75,7 @@ class StatefulSetJob:
         self.cluster = describe_cluster(survey, self._session, Path("reports", self._inventory.cluster))
         cluster_id = f"{survey.members.cluster_id:x}"
         replaced = Lineage.of(survey.workload).replaced_by(cluster_id)
+        self._session.kubectl.on_command = None  # The manifest has the journal's hash, so nothing may be added.
         return Manifest(
             cluster=self._inventory.cluster,
             cluster_id=cluster_id,
@@ -120,6 +122,10 @@ def compare_with_backups(run: StatefulSetRun) -> tuple[list[Problem], str]:
 def describe_cluster(survey: Survey, session: Session, runs: Path) -> ServingCluster:
     """Describe the serving cluster. `runs` is the directory with its reports."""
     source = survey.histories[0][0]
+    starts = []
+    for replica in survey.histories[0]:
+        if replica.pod and replica.pod.started_at:
+            starts.append(parse_time(replica.pod.started_at))
 
     def get(arguments: Sequence[str]) -> str:
         return session.etcdctl(survey.workload, source.name).run("get", *arguments, seconds=30)
@@ -134,6 +140,8 @@ def describe_cluster(survey: Survey, session: Session, runs: Path) -> ServingClu
         status=source.status,
         runs=runs,
         statefulset=str(survey.target),
+        peer_urls=tuple(sorted(url for member in survey.members.members for url in member.peer_urls)),
+        running_since=min(starts, default=None),
     )
 
 

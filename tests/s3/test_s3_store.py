@@ -50,7 +50,8 @@ def save(url: S3Url, blocks: int = 1) -> Backup:
         with new.create(SNAPSHOT) as file:
             for _ in range(blocks):
                 file.write(os.urandom(1_000_000))
-        return new.publish(Manifest("prod", "c1", new.taken_at, "a", "3.5.16", 100, 7, new.files))
+        manifest = Manifest("prod", "c1", new.taken_at, "a", "3.5.16", 100, 7, new.files, continues_since="first")
+        return new.publish(manifest)
 
 
 def uploads(url: S3Url) -> list[dict]:

@@ -14,9 +14,10 @@ from typing import cast
 
 import pytest
 
-from requorum.backups.comparison import Result, compare
+from requorum.backups.comparison import Log, Result, compare
 from requorum.backups.format import Backup, Manifest, SavedFile
 from requorum.backups.landmarks import read_landmarks
+from requorum.backups.last_writes import read_last_writes
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.etcd.versions import capabilities
 from requorum.procedures.backup.hosts import get_keys
@@ -41,13 +42,15 @@ class Site:
         taken_at = datetime.fromtimestamp(len(list(self.folder.iterdir())), timezone.utc)
         files = {path.name: SavedFile.of(path)}
         manifest = Manifest("prod", "c1", taken_at, "a", "", snapshot.revision, snapshot.key_count, files)
-        return DirectoryStore(self.folder, "prod").publish(part, replace(manifest, landmarks=read_landmarks(path)))
+        manifest = replace(manifest, landmarks=read_landmarks(path), last_writes=read_last_writes(path))
+        return DirectoryStore(self.folder, "prod").publish(part, manifest)
 
     def judge(self, backup: Backup) -> list[Result]:
         """Compare the backup as it is, as an earlier release would have written it, and as if it were encrypted."""
         get = partial(get_keys, cast(Remote, FakeRemote(self.member)))
-        forms = ({}, {"landmarks": None}, {"recipients": ("age1",)})
-        return [compare(replace(backup, manifest=replace(backup.manifest, **form)), get).result for form in forms]
+        forms = ({}, {"landmarks": None, "last_writes": None}, {"recipients": ("age1",)})
+        backups = [replace(backup, manifest=replace(backup.manifest, **form)) for form in forms]
+        return [compare(changed, get, Log.POSSIBLE).result for changed in backups]
 
     def write(self, pairs: dict[bytes, bytes]) -> None:
         for key, value in pairs.items():
@@ -117,7 +120,38 @@ def test_writes_deletions_and_compactions_are_no_loss(sites: list[Site], seed: s
                 site.compact()
             backups.append(site.back_up())
             for backup in (backups[-1], rng.choice(backups)):
-                assert set(site.judge(backup)) <= {Result.AGREES, Result.NO_EVIDENCE}
+                assert set(site.judge(backup)) <= {Result.AGREES, Result.COMMON_ORIGIN, Result.NO_EVIDENCE}
+
+
+def test_the_last_writes_are_found_beyond_the_first_page(sites: list[Site]) -> None:
+    for site in sites:
+        for part in range(7):
+            put(site.member, {b"many/%d/\xff%d" % (part, number): b"x" for number in range(400)})
+        site.write({b"z/created": b"1", b"hot": b"1"})
+        backup = site.back_up()
+        site.write({b"hot": b"2"})
+        site.compact()
+        assert site.judge(backup) == [Result.AGREES] * 3
+
+
+def test_an_older_snapshot_has_only_a_common_origin(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in etcds:
+        folder = tmp_path / etcd.version
+        with restored(etcd, filled(etcd, folder), folder / "first") as member:
+            older = save(member, folder / "older.db")
+            site = Site(member, folder / "backups")
+            site.write(KEYS)
+            backup = site.back_up()
+        with restored(etcd, older, folder / "second") as member:
+            site = Site(member, folder / "backups")
+            site.catch_up(backup)
+            ctl(member, "del", "session")
+            site.compact()
+            assert site.judge(backup) == [Result.COMMON_ORIGIN] * 3
+        with restored(etcd, older, folder / "third") as member:
+            site = Site(member, folder / "backups")
+            site.write(dict.fromkeys(KEYS, b"written again"))
+            assert site.judge(backup)[:2] == LACKS[:2]
 
 
 def test_a_restored_cluster_agrees_with_its_backup(etcds: list[Etcd], tmp_path: Path) -> None:

@@ -147,6 +147,7 @@ echo "hostname=$name"
 echo "machine=$machine"
 echo "boot=$boot"
 echo "clock=$(date +%s.%N)"
+read -r uptime _ < /proc/uptime && echo "uptime=$uptime"
 shown=$'\n'$(show_unit -p ExecStart -p User -p LoadState)
 user=
 [[ $shown != *$'\n'User=* ]] || { user=${shown#*$'\n'User=}; user=${user%%$'\n'*}; }
@@ -362,6 +363,8 @@ class Machine:
     provisions: Provisions = field(default_factory=Provisions)
     asked_at: float = field(default=0.0, compare=False)
     """When the control node asked for `clock`, by its own clock; 0 if that is unknown."""
+    uptime: float = field(default=0.0, compare=False)
+    """The seconds since the host was booted; 0 if that is unknown."""
 
     @property
     def data_room(self) -> Room:
@@ -450,6 +453,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             machine_id=values["machine"],
             boot_id=values["boot"],
             clock=float(values["clock"]),
+            uptime=float(values.get("uptime") or 0),
             ports=parse_ports(values["ports"]),
             etcd_version=values["etcd"],
             etcdctl_version=values["etcdctl"],

@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import cache
 from itertools import pairwise
 from pathlib import Path
@@ -19,7 +20,7 @@ from requorum import invocation
 from requorum.audit.journal.records import DISCARDED
 from requorum.audit.text import plural
 from requorum.backups.catalog import backups_location, open_backups
-from requorum.backups.comparison import Comparison, Get, Result, compare
+from requorum.backups.comparison import Comparison, Get, Log, Result, compare
 from requorum.backups.format import Backup, Manifest, PastBump
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.identity import initial_cluster_id
@@ -62,6 +63,9 @@ class ServingCluster:
     """The directory with the cluster's reports."""
     statefulset: str = ""
     """See `Manifest.statefulset`."""
+    peer_urls: tuple[str, ...] = ()
+    running_since: datetime | None = None
+    """When the longest running of the serving members was started; None if that is unknown."""
 
     @property
     def hex_id(self) -> str:
@@ -77,6 +81,8 @@ class Continuity:
     unknown: dict[str, Comparison] = field(default_factory=dict)
     given_up: set[str] = field(default_factory=set)
     """The backups with writes that a recovery has lost, or that the operator has discarded."""
+    history: str = ""
+    """`Manifest.continues_since` for the next backup."""
 
     @property
     def uncompared(self) -> tuple[str, ...]:
@@ -117,7 +123,7 @@ def check_continuity(
             backups = store.backups()
     except OSError as error:
         return [], f"{location} cannot be listed, so the cluster was not compared with its backups: {error.strerror}."
-    continuity = find_continuity(backups, cluster)
+    continuity = _Judge(backups, cluster).judge()
     return explain_loss(continuity, backups, cluster, inventory, location), continuity.describe_unknown()
 
 
@@ -125,16 +131,52 @@ def _needs_older_backups(newest: Manifest, cluster: ServingCluster) -> bool:
     return bool(newest.landmarks is None or newest.lacks or newest.uncompared or newest.cluster_id != cluster.hex_id)
 
 
-def find_continuity(backups: Sequence[Backup], cluster: ServingCluster) -> Continuity:
-    """Compare a cluster with the backups that have its name. They are given with the newest first."""
-    return _Judge(backups, cluster).judge()
+def find_continuity(backups: Sequence[Backup], cluster: ServingCluster, unread: Collection[str]) -> Continuity:
+    """Compare a cluster with the backups that have its name, before another one is added.
+
+    Args:
+        backups: The newest comes first.
+        unread: The names of the backups whose manifests cannot be read.
+    """
+    judge = _Judge(backups, cluster)
+    continuity = judge.judge()
+    continuity.history = judge.find_history(unread)
+    return continuity
+
+
+def compare_with_backup(backup: Backup, cluster: ServingCluster, bumps: Collection[PastBump]) -> Comparison:
+    """Compare a cluster with one backup. `bumps` are all that the members and the backups have recorded."""
+    return compare(backup, cluster.get, _judge_log(backup.manifest, cluster, bumps))
+
+
+def _judge_log(manifest: Manifest, cluster: ServingCluster, bumps: Collection[PastBump]) -> Log:
+    status = cluster.status
+    if manifest.cluster_id != cluster.hex_id or status is None:
+        return Log.OTHER
+    later_bumps = []
+    for bump in bumps:
+        if (
+            bump.cluster_id == manifest.cluster_id
+            and manifest.revision < bump.revision + bump.amount <= status.revision
+        ):
+            later_bumps.append(bump)
+    if any(bump.revision < manifest.revision for bump in later_bumps):
+        return Log.OTHER
+    # An entry adds at most one revision. A restore keeps the revision, and begins a new log.
+    written = status.revision - manifest.revision - sum(bump.amount for bump in later_bumps)
+    if status.raft_index - manifest.consistent_index < written:
+        return Log.OTHER
+    if later_bumps or (cluster.running_since and cluster.running_since < manifest.taken_at):
+        return Log.UNBROKEN
+    return Log.POSSIBLE if manifest.consistent_index else Log.OTHER
 
 
 class _Judge:
     def __init__(self, backups: Sequence[Backup], cluster: ServingCluster) -> None:
         self._cluster = cluster
         self._by_name = {backup.name: backup for backup in backups}
-        self._compare = cache(lambda name: compare(self._by_name[name], cluster.get))
+        self._bumps = set(cluster.bumps).union(*(backup.manifest.bumps for backup in backups))
+        self._compare = cache(lambda name: compare_with_backup(self._by_name[name], cluster, self._bumps))
         self._continuity = Continuity()
         self._backups = self._without_namesakes(backups)
         # Emptied hosts that have the restore's token bootstrap with its ID, but not at its revision.
@@ -153,6 +195,19 @@ class _Judge:
         if references and self._is_restored_since(references[0]):
             self._judge_restored_backup()
         return self._continuity
+
+    def find_history(self, unread: Collection[str]) -> str:
+        """Return the history whose last backup the cluster continues; empty if there is none."""
+        own = [backup for backup in self._backups if backup.manifest.cluster_id == self._cluster.hex_id]
+        if not own or max(unread, default="") > own[0].name:
+            return ""
+        # After a clock was set back, the last backup does not have the last name.
+        line = [backup for backup in own if backup.manifest.history == own[0].manifest.history]
+        last = max(line, key=lambda backup: backup.manifest.revision)
+        comparison = self._compare(last.name)
+        if comparison.result is Result.NOT_ASKED:
+            self._continuity.unknown[last.name] = comparison
+        return last.manifest.history if comparison.is_same_history else ""
 
     def _judge(self, backup: Backup) -> None:
         manifest = backup.manifest
@@ -184,13 +239,15 @@ class _Judge:
     def _judge_recorded_loss(self, later: Backup) -> None:
         """Report the loss that a backup has recorded, unless the cluster has got other data since."""
         is_restored = self._is_restored_since(later)
-        continues_later = self._agrees(later.name)
+        continues_later = self._is_related(later.name)
         if is_restored and not continues_later:  # A salvage of the emptied cluster would repair nothing.
             return
         for name in later.manifest.lacks:
             has_other_data = is_restored or not continues_later
-            if not (has_other_data and self._agrees(name)):
+            if not (has_other_data and self._is_related(name)):
                 self._continuity.lacks[name] = f"The loss was known when {later.name} was taken."
+            elif not is_restored and self._compare(name).result is Result.COMMON_ORIGIN:
+                self._continuity.unknown[name] = self._compare(name)
 
     def _judge_restored_backup(self) -> None:
         """A restore explains why later data is missing, but not why the restored data is."""
@@ -201,20 +258,21 @@ class _Judge:
                     self._continuity.lacks[backup.name] = comparison.reason
                 return
 
-    def _agrees(self, name: str) -> bool:
-        return name in self._by_name and self._compare(name).result is Result.AGREES
+    def _is_related(self, name: str) -> bool:
+        """Return whether the cluster has at least a common origin with a backup."""
+        return name in self._by_name and self._compare(name).result in (Result.AGREES, Result.COMMON_ORIGIN)
 
     def _is_return_to(self, older: Backup, newer: Backup) -> bool:
         """Return whether the cluster has got an older backup's data back, and the newer one is of an emptied cluster."""
         has_more = older.name < newer.name and older.manifest.revision >= newer.manifest.revision
-        return has_more and self._agrees(older.name)
+        return has_more and self._is_related(older.name)
 
     def _is_restored_since(self, backup: Backup) -> bool:
         return self._restore is not None and backup.manifest.cluster_id != self._cluster.hex_id
 
     def _is_bumped_since(self, backup: Backup) -> bool:
         manifest = backup.manifest
-        for bump in {*self._cluster.bumps, *self._backups[0].manifest.bumps}:
+        for bump in self._bumps:
             is_own = bump.cluster_id == manifest.cluster_id == self._cluster.hex_id
             if is_own and manifest.revision < bump.revision + bump.amount <= self._cluster.revision:
                 return True
@@ -242,15 +300,23 @@ class _Judge:
         kept = []
         for backup in backups:
             manifest = backup.manifest
-            is_elsewhere = manifest.host not in cluster.hosts or manifest.statefulset not in ("", cluster.statefulset)
             # A cluster that continues an older backup of its own has existed beside the other one.
-            is_overlapping = own and own.name < backup.name and not own.manifest.lacks and self._agrees(own.name)
-            if manifest.cluster_id == cluster.hex_id or not (is_elsewhere or is_overlapping):
+            is_overlapping = own and own.name < backup.name and not own.manifest.lacks and self._is_related(own.name)
+            if manifest.cluster_id == cluster.hex_id or not (_is_from_elsewhere(manifest, cluster) or is_overlapping):
                 kept.append(backup)
         if backups and not kept and not cluster.restore:
-            reason = "It has another cluster ID and was taken elsewhere, so it may be another cluster's."
+            reason = (
+                "It has another cluster ID and other addresses, so it may be another cluster's. "
+                "Give each cluster its own `cluster` name."
+            )
             self._continuity.unknown[backups[0].name] = Comparison(Result.NO_EVIDENCE, reason)
         return kept
+
+
+def _is_from_elsewhere(manifest: Manifest, cluster: ServingCluster) -> bool:
+    if manifest.host not in cluster.hosts or manifest.statefulset not in ("", cluster.statefulset):
+        return True
+    return bool(manifest.peer_urls) and set(manifest.peer_urls).isdisjoint(cluster.peer_urls)
 
 
 def _find_last_discard(runs: Path | None) -> str:

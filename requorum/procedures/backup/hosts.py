@@ -7,9 +7,11 @@ leaves nothing. After a power loss the next backup removes it.
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime, timezone
 from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from shlex import join, quote
@@ -30,6 +32,8 @@ from requorum.procedures.backup.lineage import find_bumps
 from requorum.procedures.backup.rules import healthy_voters
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
+
+_TICKS_PER_SECOND = 100
 
 
 def open_remotes(inventory: Inventory, cleanup: ExitStack) -> dict[str, Remote]:
@@ -90,7 +94,21 @@ def describe_cluster(
         status=status,
         find_last_recovery=cache(lambda: _find_last_recovery(reached, remotes, inventory.backup.directory)),
         runs=runs,
+        peer_urls=tuple(sorted(url for member in voter.members for url in member.peer_urls)),
+        running_since=_find_earliest_start(reached, cluster_id),
     )
+
+
+def _find_earliest_start(reached: Sequence[HostFacts], cluster_id: int) -> datetime | None:
+    """Return when the longest running voter was started, by the control node's clock."""
+    starts = []
+    for facts in healthy_voters(reached):
+        machine = facts.machine
+        is_member = facts.api.status is not None and facts.api.status.cluster_id == cluster_id
+        if is_member and machine.uptime and len(facts.processes) == 1:
+            age = machine.uptime - facts.processes[0].started / _TICKS_PER_SECOND
+            starts.append((machine.asked_at or time.time()) - age)
+    return datetime.fromtimestamp(min(starts), timezone.utc) if starts else None
 
 
 def _describe_restore(restore: Restore, marker: Marker) -> RecordedRestore:

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import Protocol
@@ -20,6 +21,7 @@ from requorum.backups import format as backup_dir
 from requorum.backups.catalog import Pruned, open_backups, prune
 from requorum.backups.format import Backup, Manifest, SavedFile
 from requorum.backups.landmarks import read_landmarks
+from requorum.backups.last_writes import read_last_writes
 from requorum.backups.staging import Staging
 from requorum.backups.stores.base import StoreError
 from requorum.changes import Change
@@ -41,7 +43,13 @@ from requorum.parsing.backup_names import SNAPSHOT, SUMS
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 from requorum.procedures.backup import rules as backup_source
-from requorum.procedures.backup.continuity import Continuity, ServingCluster, explain_loss, find_continuity
+from requorum.procedures.backup.continuity import (
+    Continuity,
+    ServingCluster,
+    compare_with_backup,
+    explain_loss,
+    find_continuity,
+)
 from requorum.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
 from requorum.procedures.backup.lineage import find_bumps, find_predecessors
 from requorum.procedures.backup.verification import read_saved_snapshot, verify_v2
@@ -108,20 +116,26 @@ def take_backup(
         with store.begin() as new, closing(Staging(new, recipients)) as staging, ExitStack() as cleanup:
             job = (make_job or HostJob)(inventory, staging, cleanup)
             manifest = job.run(new.taken_at, earlier)
-            continuity = find_continuity(earlier, job.cluster)
+            continuity = find_continuity(earlier, job.cluster, unread)
             if accepted in continuity.lacks:
                 continuity.give_up_lacking()
             elif accepted:
                 job.warnings.append(f"--accept-loss-of has no effect, because no loss of {accepted} is reported.")
             manifest = _with_continuity(manifest, continuity, earlier, unread)
-            manifest = replace(manifest, landmarks=read_landmarks(staging.directory / SNAPSHOT))
+            manifest = replace(
+                manifest,
+                landmarks=read_landmarks(staging.directory / SNAPSHOT),
+                last_writes=read_last_writes(staging.directory / SNAPSHOT),
+                peer_urls=job.cluster.peer_urls,
+            )
             outcome = Outcome(staging.publish(manifest), job.warnings, job.failures)
         outcome.losses = explain_loss(continuity, earlier, job.cluster, inventory, location)
-        if continuity.uncompared:
+        if continuity.unknown:
             outcome.warnings.append(continuity.describe_unknown())
         if keep is not None and not outcome.failures:
             try:
-                outcome.pruned = prune(store, outcome.backup, keep, unread)
+                compare = partial(compare_with_backup, cluster=job.cluster, bumps=manifest.bumps)
+                outcome.pruned = prune(store, outcome.backup, keep, unread, compare)
                 outcome.warnings += outcome.pruned.warnings
             except OSError as error:
                 reason = f"{error.filename}: {error.strerror}. {getattr(error, 'advice', '')}"
@@ -146,6 +160,7 @@ def _with_continuity(
     given_up = continuity.given_up.union(*(backup.manifest.given_up for backup in earlier))
     return replace(
         manifest,
+        continues_since=continuity.history,
         lacks=tuple(sorted(continuity.lacks)),
         uncompared=tuple(sorted(uncompared)),
         given_up=tuple(backup.name for backup in earlier if backup.name in given_up),

@@ -143,6 +143,11 @@ class Pod(KubernetesObject):
         return "running" in self._container_status.get("state", {})
 
     @property
+    def started_at(self) -> str:
+        """When the running container was started, by its node's clock; empty if that is unknown."""
+        return str(self._container_status.get("state", {}).get("running", {}).get("startedAt") or "")
+
+    @property
     def is_ready(self) -> bool:
         """A Service publishes it. That says nothing about its data."""
         statuses = self.status.get("containerStatuses", ())

@@ -29,14 +29,14 @@ from tests.unit.local_shell import LocalShell
 
 
 def saved(parent: Path, hours: float, cluster: str = "prod", hosts: str = "ab", **fields: object) -> Backup:
-    """Publish a backup that is `hours` old."""
+    """Publish a backup that is `hours` old. By default, it continues the history of the earlier ones."""
     part = parent / "new.part"
     part.mkdir(parents=True)
     for name in ("snapshot.db", *(f"{host}-config.tar.gz" for host in hosts)):
         (part / name).write_text(name)
     taken_at = datetime.now(timezone.utc).replace(microsecond=0) - timedelta(hours=hours)
     files = {path.name: SavedFile.of(path) for path in part.iterdir()}
-    manifest = Manifest(cluster, "c1", taken_at, "a", "3.5.16", 100, 7, files)
+    manifest = Manifest(cluster, "c1", taken_at, "a", "3.5.16", 100, 7, files, continues_since="20200101T000000Z")
     return DirectoryStore(parent, cluster).publish(part, replace(manifest, **fields))
 
 

@@ -6,13 +6,13 @@ import base64
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from requorum.backups.format import Backup, Landmarks, Manifest, PastBump, SavedFile, list_backups
+from requorum.backups.format import Backup, Landmarks, LastWrites, Manifest, PastBump, SavedFile, Write, list_backups
 from requorum.backups.landmarks import describe_key
 from requorum.backups.staging import Staging
 from requorum.etcd.identity import initial_cluster_id
@@ -29,6 +29,7 @@ from tests.unit.procedures.quota.test_procedure import examine as examine
 
 MEMBERS = frozenset({1, 2, 3})
 CLUSTER_ID = initial_cluster_id(MEMBERS)
+LONG_AGO = datetime(2020, 1, 1, tzinfo=timezone.utc)
 
 
 @dataclass(frozen=True)
@@ -54,7 +55,13 @@ class Etcd:
 
     @property
     def cluster(self) -> ServingCluster:
-        return replace(ServingCluster(CLUSTER_ID, MEMBERS, self.revision, ["a"], self.get), **self.facts)
+        status = replace(healthy(0).api.status, revision=self.revision, raft_index=self.revision + 9)
+        return replace(ServingCluster(CLUSTER_ID, MEMBERS, self.revision, ["a"], self.get, status=status), **self.facts)
+
+    @property
+    def last_writes(self) -> LastWrites:
+        writes = tuple(Write(describe_key(key, created), created, 1) for key, created in self.created.items())
+        return LastWrites(writes, writes[-1].key)
 
     @property
     def landmarks(self) -> Landmarks:
@@ -82,10 +89,11 @@ class Site:
         self.hours -= 1
         usual = {"cluster_id": etcd.cluster.hex_id, "revision": etcd.revision, "keys": len(etcd.created)}
         usual |= {"landmarks": etcd.landmarks, "consistent_index": etcd.revision + 9, "member_ids": ("1", "2", "3")}
+        usual |= {"last_writes": etcd.last_writes, "continues_since": ""}
         return saved(self.folder, self.hours, **{**usual, **fields})
 
-    def back_up(self, etcd: Etcd, accepted: str = "") -> procedure.Outcome:
-        """Run `backup --keep 1`."""
+    def back_up(self, etcd: Etcd, accepted: str = "", keep: int = 1) -> procedure.Outcome:
+        """Run `backup --keep`."""
         self.hours -= 1
         taken_at = datetime.fromtimestamp(int(datetime.now().timestamp()) - 3600 * self.hours, timezone.utc)
 
@@ -99,10 +107,16 @@ class Site:
             def run(self, _now: datetime, _earlier: object) -> Manifest:
                 self.path.write_text(repr(etcd))
                 files = {self.path.name: SavedFile.of(self.path)}
-                return Manifest("prod", self.cluster.hex_id, taken_at, "a", "", etcd.revision, len(etcd.created), files)
+                manifest = Manifest(
+                    "prod", self.cluster.hex_id, taken_at, "a", "", etcd.revision, len(etcd.created), files
+                )
+                return replace(
+                    manifest, consistent_index=self.cluster.status.raft_index, bumps=tuple(self.cluster.bumps)
+                )
 
         self.monkeypatch.setattr(procedure, "read_landmarks", lambda _: etcd.landmarks)
-        return procedure.take_backup(inventory(to=self.folder), self.folder, 1, (), Job, accepted)
+        self.monkeypatch.setattr(procedure, "read_last_writes", lambda _: etcd.last_writes)
+        return procedure.take_backup(inventory(to=self.folder), self.folder, keep, (), Job, accepted)
 
     def check(self, etcd: Etcd) -> str:
         problems, unknown = check_continuity(inventory(to=self.folder), etcd.cluster)
@@ -145,7 +159,9 @@ def test_what_cannot_be_compared_is_unknown(site: Site, etcd: Etcd) -> None:
 
 def test_later_backups_keep_the_alarm_and_the_good_copies(site: Site) -> None:
     older, good = site.store(BEHIND), site.store(GOOD)
-    for etcd in (EMPTIED, CAUGHT_UP, NO_EVIDENCE):
+    emptied_at = good.manifest.taken_at + timedelta(minutes=30)
+    rewritten = Etcd({b"later": 43}, 44, compacted=44).having(running_since=emptied_at)
+    for etcd in (EMPTIED, CAUGHT_UP, rewritten):
         outcome = site.back_up(etcd)
         assert (outcome.warnings, len(outcome.losses)) == ([], 1)
         assert list_backups(site.folder, "prod") == [outcome.backup, good, older]
@@ -158,6 +174,77 @@ def test_a_failed_comparison_is_made_up_for(site: Site) -> None:
     good = site.store(GOOD)
     assert site.back_up(replace(CAUGHT_UP, error="timeout")).pruned.removed == []
     assert site.advises(CAUGHT_UP, good)
+
+
+WITHOUT_LAST_KEY = Etcd({b"a": 2, b"b": 3}, 42, compacted=42)
+"""Either a client has deleted the last key of GOOD, or the cluster has never had it."""
+BUMPED = Etcd({b"a": 2, b"b": 3}, 1030, compacted=1030)
+
+
+def at_index(etcd: Etcd, index: int, **facts: Any) -> Etcd:
+    return etcd.having(status=replace(etcd.cluster.status, raft_index=index), **facts)
+
+
+@pytest.mark.parametrize("is_legacy", [False, True])
+@pytest.mark.parametrize(
+    "etcd",
+    [
+        WITHOUT_LAST_KEY.having(running_since=LONG_AGO),
+        NO_EVIDENCE.having(running_since=LONG_AGO),
+        at_index(BUMPED, 45, bumps=[PastBump(f"{CLUSTER_ID:x}", 30, 1000)]),
+    ],
+    ids=["last key deleted", "all keys deleted", "recovered with a bump"],
+)
+def test_keep_removes_what_the_cluster_has_continued(site: Site, etcd: Etcd, is_legacy: bool) -> None:
+    if is_legacy:
+        older = [site.store(GOOD, last_writes=None), site.store(GOOD, last_writes=None)]
+    else:
+        older = [site.back_up(GOOD).backup, site.back_up(GOOD, keep=2).backup]
+    assert site.check(etcd) == ""
+    outcome = site.back_up(etcd)
+    assert (sorted(outcome.pruned.removed), outcome.warnings) == ([backup.location for backup in older], [])
+
+
+@pytest.mark.parametrize(
+    "etcd",
+    [
+        WITHOUT_LAST_KEY,
+        at_index(BUMPED, 4),
+        at_index(BUMPED, 900),
+        at_index(WITHOUT_LAST_KEY, 20, running_since=LONG_AGO),
+        at_index(BUMPED, 4, bumps=[PastBump(f"{CLUSTER_ID:x}", 30, 1000)]),
+    ],
+    ids=["older copy", "bumped by hand", "bumped by hand long ago", "another log", "restored before a recovery"],
+)
+def test_old_keys_do_not_let_keep_remove_a_backup(site: Site, etcd: Etcd) -> None:
+    site.back_up(GOOD)
+    last = site.back_up(GOOD, keep=2).backup
+    assert etcd.cluster.bumps or "Old keys match" in site.check(etcd)
+    site.back_up(etcd)
+    # By now, the cluster looks as if it had always run.
+    outcome = site.back_up(at_index(etcd, 5000, running_since=LONG_AGO))
+    assert list_backups(site.folder, "prod") == [outcome.backup, last]
+    [warning] = outcome.warnings
+    assert f"{last.name} was not removed: it is unknown" in warning
+    assert warning.endswith(f"diff {last.location} {outcome.backup.location}")
+
+
+def test_a_backup_of_an_earlier_release_needs_evidence_too(site: Site) -> None:
+    site.store(GOOD, last_writes=None)
+    assert site.back_up(at_index(BUMPED, 4)).pruned.removed == []
+
+
+def test_a_restore_by_hand_has_the_keys_but_not_the_users(site: Site) -> None:
+    site.back_up(GOOD)
+    restored = at_index(GOOD, 4)
+    assert site.check(restored) == ""
+    assert site.back_up(restored).pruned.removed == []
+
+
+def test_a_failed_comparison_does_not_keep_a_backup_for_ever(site: Site) -> None:
+    site.back_up(GOOD)
+    site.back_up(replace(GOOD, error="timeout"))
+    assert len(site.back_up(GOOD).pruned.removed) == 2
 
 
 def test_an_accepted_loss_ends_the_alarm_and_keeps_the_backup(site: Site) -> None:
@@ -231,8 +318,8 @@ def test_a_cluster_on_other_hosts_may_share_the_name(site: Site) -> None:
     assert site.check(GOOD) == ""
 
 
-@pytest.mark.parametrize("origin", [{"host": "z"}, {"statefulset": "other/etcd"}])
-def test_a_new_cluster_is_not_told_to_restore_a_backup_from_elsewhere(site: Site, origin: dict[str, str]) -> None:
+@pytest.mark.parametrize("origin", [{"host": "z"}, {"statefulset": "other/etcd"}, {"peer_urls": ("http://a:2382",)}])
+def test_a_new_cluster_is_not_told_to_restore_a_backup_from_elsewhere(site: Site, origin: dict[str, Any]) -> None:
     site.store(GOOD, **origin)
     new = EMPTIED.having(cluster_id=7)
     assert site.check(new).startswith("It is unknown whether")

@@ -94,9 +94,8 @@ def test_a_bump_that_changed_the_id_has_a_predecessor(tmp_path: Path) -> None:
 
 def after_bump(parent: Path, hours: int, revision: int, amount: int) -> Backup:
     record = Marker("r", "prod", "a", "anna", "", database_bump=DatabaseBump(0xC1, revision, amount))
-    return saved(
-        parent, hours, revision=revision + amount + 200, bumps=find_bumps([record], list_backups(parent, "prod"))
-    )
+    bumps = find_bumps([record], list_backups(parent, "prod"))
+    return saved(parent, hours, revision=revision + amount + 200, bumps=bumps, continues_since="the first bump")
 
 
 @pytest.mark.parametrize("amount", [10, 10**9])

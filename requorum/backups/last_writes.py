@@ -1,0 +1,79 @@
+"""Describe a snapshot's last writes, and look for them among the keys of a cluster.
+
+Invariant: a cluster that has a write, at the same revision, shares the history up to that write. So the oldest keys show only
+a common origin, whereas the last write shows that nothing is missing.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from requorum.backups.database_file import FileImage
+from requorum.backups.format import LastWrites, Write
+from requorum.backups.key_store import KeyValue, SnapshotStore
+from requorum.backups.landmarks import describe_key, read_creation
+
+COUNT = 128
+"""So many writes are described."""
+
+
+@dataclass
+class Traces:
+    """What the keys of a cluster show of a backup's last writes."""
+
+    last_write: KeyValue | None = None
+    """The key that still has the very last write."""
+    shared_up_to: int = 0
+    """Up to this revision, the cluster is known to have the backup's history."""
+    has_foreign_write: bool = False
+    """A key was last written before the backup, which does not have that write."""
+    has_outdated_key: bool = False
+    """A key seems to have missed one of the writes."""
+
+
+def read_last_writes(snapshot: Path) -> LastWrites:
+    """Describe the keys that were written last, of those that exist. Raises OSError and DataError."""
+    records: deque[bytes] = deque(maxlen=COUNT)
+    last_created = ""
+    highest_creation = 0
+    with snapshot.open("rb") as file:
+        for _, record in SnapshotStore(FileImage(file)).live_records():
+            key, create_revision = read_creation(record)
+            if not key:  # A revision bump has left this record.
+                continue
+            records.append(record)
+            if create_revision > highest_creation and not KeyValue.of(record).lease:
+                highest_creation = create_revision
+                last_created = describe_key(key, create_revision)
+    writes = tuple(describe_write(KeyValue.of(record)) for record in records)
+    return LastWrites(writes, last_created)
+
+
+def describe_write(key: KeyValue) -> Write:
+    return Write(describe_key(key.key, key.create_revision), key.mod_revision, key.version)
+
+
+def find_traces(last: LastWrites, revision: int, keys: Iterable[KeyValue]) -> Traces:
+    """Look for the last writes of a backup that was taken at `revision`."""
+    traces = Traces()
+    writes = set(last.writes)
+    listed = {write.key: write for write in last.writes}
+    all_listed_after = last.writes[0].revision if len(last.writes) >= COUNT else 0
+    for key in keys:
+        if key.create_revision > revision:
+            continue
+        write = describe_write(key)
+        if write in writes:
+            traces.shared_up_to = max(traces.shared_up_to, write.revision)
+            if write.revision == last.writes[-1].revision:
+                traces.last_write = key
+        elif all_listed_after < write.revision <= revision:
+            traces.has_foreign_write = True
+        elif write.key in listed and write.version <= listed[write.key].version:
+            traces.has_outdated_key = True
+        if write.key == last.last_created:
+            traces.shared_up_to = max(traces.shared_up_to, key.create_revision)
+    return traces
