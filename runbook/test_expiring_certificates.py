@@ -11,6 +11,7 @@ from requorum.api import (
     action,
     expiring_members,
     needs_restart,
+    note_each,
     operations,
     postcondition,
     precondition,
@@ -44,6 +45,7 @@ def test_renew_certificates(host: Host, cluster: Cluster, authority: Authority) 
             executor.apply([*operations.etcd.stop(host.facts), *operations.etcd.start_without_quorum(host.facts)])
     with postcondition("the certificates are valid, and match the host and their keys", otherwise=advice):
         wait_for(lambda: authority.faults_now(host.etcd), [], timeout=30)
+        note_each(authority.remaining_tasks(host.etcd), "manual-task")
     with postcondition("the member serves a linearizable read", otherwise=advice):
         wait_until_healthy(host.etcd)
     advice = authority.renewal_advice(host.etcd, may_abort=False)

@@ -68,6 +68,7 @@ def test_replace_certificates(host: Host, cluster: Cluster, authority: Authority
     with postcondition("the certificates are valid, and match the host and their keys"):
         wait_for(lambda: authority.faults_now(host.etcd), [], timeout=30)
         note_each(authority.expired_client_notes(host.etcd), "manual-task")
+        note_each(authority.remaining_tasks(host.etcd), "manual-task")
 
 
 @step(30.74, "Start the stopped members before any restart", on=start_first_once, when=QUORUM)

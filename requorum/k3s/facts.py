@@ -9,7 +9,7 @@ import re
 import shlex
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from requorum.bundle import shell_script
 from requorum.diagnosis.preflight.capacity import NOSPACE
@@ -87,6 +87,8 @@ class Server:
     """The tokens that the data accepts, if the server serves."""
     checksum: str = ""
     crash: Crash | None = None
+    clock_offset: float = field(default=0.0, compare=False)
+    """How many seconds its clock is ahead of the control node's."""
 
     @property
     def has_data(self) -> bool:
@@ -170,13 +172,14 @@ def read_server(remote: Remote, program: str, unit: str) -> Server:
     """Raises SettingsError and RemoteError."""
     settings = read_settings(remote, program, unit)
     command = call("describe_server", settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX)
-    server = _parse_server(remote, settings, remote.run(harmless(command)).stdout)
+    asked_at = time.time()
+    server = _parse_server(remote, settings, remote.run(harmless(command)).stdout, asked_at)
     if server.is_running and server.has_data:
         return _with_answers(server, remote.run(call("ask_status", settings.server_dir, server.gateway)).stdout)
     return server
 
 
-def _parse_server(remote: Remote, settings: Settings, output: str) -> Server:
+def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: float) -> Server:
     lists = grouped(line.partition("=")[::2] for line in output.splitlines())
     values = {key: found[-1].strip() for key, found in lists.items()}
     deleted = {}
@@ -210,6 +213,7 @@ def _parse_server(remote: Remote, settings: Settings, output: str) -> Server:
         snapshot=values.get("snapshot", ""),
         reset_logs=tuple(lists.get("reset", ())),
         next_aside=int(values.get("aside", "1")),
+        clock_offset=int(values["clock"]) - asked_at if values.get("clock", "").isdecimal() else 0.0,
     )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from requorum import invocation
 from requorum.audit.text import size
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.clocks import check_offset
 from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.storage.backend import DbMember
@@ -44,7 +45,12 @@ def check_survey(survey: Survey, inventory: Inventory) -> list[Problem]:
             if server.has_sqlite:
                 summary = "It has a SQLite database, and no server has etcd data."
                 problems.append(Problem("etcd-not-found", name, summary, "Requorum cannot recover SQLite."))
-    return problems + [problem for server in survey.servers.values() if (problem := _check_server(server))]
+    for server in survey.servers.values():
+        if server.api.error:  # By a wrong clock, curl and etcd reject good certificates.
+            problems += check_offset(server.name, server.clock_offset)
+        if problem := _check_server(server):
+            problems.append(problem)
+    return problems
 
 
 def _check_server(server: Server) -> Problem | None:

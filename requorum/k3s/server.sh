@@ -14,6 +14,7 @@ describe_server() {
     local dir=$1 unit=$2 program=$3 prefix=$5 path main number=1
     main=$(systemctl show "$unit" -p ActiveState -p SubState -p MainPID)
     echo "$main"
+    echo "clock=$(date +%s)"
     main=$(sed -n 's/^MainPID=//p' <<< "$main")
     echo "age=$(ps -o etimes= -p "$main" 2>/dev/null)"
     echo "version=$("$program" --version 2>/dev/null | awk 'NR == 1 {print $3}')"

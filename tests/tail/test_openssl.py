@@ -29,9 +29,12 @@ from requorum.procedures.certificates.changes import InstallCertificates, MakeRe
 from requorum.procedures.certificates.fixture import _handshake_script
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
+from tests.unit.cluster_pki import ROOT
 from tests.unit.local_shell import LocalShell
 from tests.unit.procedures.certificates.test_changes import CERT, install, prepare_signed
 from tests.unit.procedures.certificates.test_kubeadm import Node
+from tests.unit.procedures.certificates.test_served import check_presented_chain
+from tests.unit.procedures.certificates.test_shapes import SEPARATE, Member, check_content_is_kept
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the programs are kept with the lab's")
 
@@ -189,3 +192,15 @@ def test_an_unrelated_self_signed_certificate_is_not_installed(place, files):
     with pytest.raises(ChangeFailedError, match=r"self.signed certificate"):
         install().do(place.shell)
     assert not place.path(CERT).exists()
+
+
+@pytest.mark.parametrize("has_database", [True, False])
+def test_a_renewal_keeps_what_the_certificate_had(programs, tmp_path, has_database):
+    member = Member(tmp_path, SEPARATE)
+    member.stands_in = programs
+    check_content_is_kept(member, has_database, ROOT.pem, 10)
+
+
+@pytest.mark.parametrize("presents_chain", [True, False])
+def test_the_presented_chain_is_verified(programs, tmp_path, monkeypatch, presents_chain):
+    check_presented_chain(presents_chain, tmp_path, monkeypatch, LocalShell(programs))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from requorum import bundle
+from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.config.values import is_true
 from requorum.etcd.storage.auth_store import AuthStore
@@ -97,6 +98,8 @@ def check_certificate(facts: HostFacts, certificate: ClientCertificate) -> list[
     elif certificate.public_key.split() != public_pem(chain[0]).split():
         fault = f"{certificate.key_path} is not the key of {path}."
     elif not is_valid(chain[0], now):
+        if clock := check_clock(facts):
+            return clock
         start, end = chain[0].not_valid_before_utc, chain[0].not_valid_after_utc
         fault = f"{path} is valid from {start:%Y-%m-%d} to {end:%Y-%m-%d}. The host's time is {now:%Y-%m-%d %H:%M} UTC."
     elif authorities and not trusted_by(chain, authorities):

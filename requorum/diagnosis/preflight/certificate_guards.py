@@ -27,11 +27,16 @@ _SAFE_ENTRY = re.compile(r"[A-Za-z0-9.:*_/@%+~=-]+")
 """What openssl's configuration takes literally in a list of names."""
 
 
-def check_replaceable(host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]) -> list[Problem]:
-    """Return why new certificates of these kinds could lock out the host's peers or clients."""
-    reasons = []
+def check_replaceable(
+    host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts], member: HostFacts
+) -> list[Problem]:
+    """Return why new certificates of these kinds could lock out the host's peers or clients.
+
+    Only an old certificate that `member` trusts has content to keep.
+    """
+    reasons: list[str] = []
     for kind in kinds:
-        old = find_kept_certificates(host, kind, trust_of(host, kind, reached.values()))
+        old = find_kept_certificates(host, kind, trust_of(member, kind, reached.values()))
         reasons += _check_other_uses(host, kind)
         reasons += _check_shared_key(host, old)
         for old_kind, leaf in old.items():

@@ -10,7 +10,6 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import timedelta
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -44,14 +43,11 @@ from requorum.facts.pki.certificates import (
     has_issued,
     matches_name,
     names_in,
-    renewal_advice,
-    replacement_advice,
     trust_mismatch,
     trusted_by,
-    validity_problem,
 )
 from requorum.facts.pki.chains import Trust, as_pem, end_of, is_same_authority
-from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
+from requorum.facts.pki.kubeadm_pki import CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -184,7 +180,7 @@ def _order(
     if not signers:
         problems.insert(0, no_signer_problem(host, kinds, faults))
     order = new_order(host, kinds, signers, {*client_names, *_names_to_keep(host)}, reached, survivor)
-    problems += check_replaceable(host, kinds, reached)
+    problems += check_replaceable(host, kinds, reached, survivor)
     return replace(order, trusted=tuple(bundles.items()), problems=(*problems, *check_order(order, reached)))
 
 
@@ -410,27 +406,6 @@ def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissu
 
     clients = host.ca.kubeadm.clients if host.ca.kubeadm else ()
     return [kind for kind, pem in clients if not pem or (reissue and not is_usable(pem))]
-
-
-def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
-    """Return a problem for each of a node's client certificates that is missing or invalid, or expires within `days`."""
-    pki, now = host.ca.kubeadm, host.machine.time
-    if pki is None:
-        return []
-    problems = []
-    for kind, pem in pki.clients:
-        path, name = f"{pki.stem(kind)}.crt", kind if kind == API_SERVER else f"etcd-{kind}"
-        if not (chain := certificates_of(pem)):
-            summary = f"{path} or its key is missing or damaged."
-            remedy = f"Move both files aside, and create them again:\nkubeadm init phase certs {name}"
-            problems.append(Problem("certificate-unreadable", host.name, summary, remedy))
-        elif not is_valid(chain[0], now):
-            problems.append(validity_problem(host.name, path, chain[0], now, replacement_advice()))
-        elif (end := chain[0].not_valid_after_utc) <= now + timedelta(days=days):
-            summary = f"{path} expires on {end:%Y-%m-%d %H:%M} UTC."
-            remedy = f"{renewal_advice()}\nOr renew it with kubeadm:\nkubeadm certs renew {name}"
-            problems.append(Problem("certificate-expiring", host.name, summary, remedy))
-    return problems
 
 
 def find_signer(

@@ -1,21 +1,80 @@
-"""Tell whose clock is wrong. The control node's is the reference."""
+"""Tell whose clock is wrong. The control node's is the reference.
+
+Invariant: a certificate is blamed for its dates only if the clocks of its host and of the control node both say so.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
 from requorum.facts.host import HostFacts
+from requorum.facts.pki.certificates import NOT_YET_VALID
 from requorum.problems import Problem
 
 TOLERANCE_SECONDS = 60
 """Clocks that differ by no more than this agree on whether a certificate is valid."""
 
+_ABOUT_DATES = {"certificate-expired", "certificate-expiring", "kubernetes-certificate-expired", NOT_YET_VALID}
+
+Judge = Callable[[datetime], list[Problem]]
+"""Returns the problems that some certificates have at a time."""
+
+
+@dataclass(frozen=True)
+class Clock:
+    """The clock of a host, or of a pod's node, when it was read."""
+
+    host: str
+    time: datetime
+    offset: float
+    """How many seconds it is ahead of the control node's."""
+
+    @classmethod
+    def of(cls, facts: HostFacts) -> Clock:
+        return cls(facts.name, facts.machine.time, facts.machine.clock_offset)
+
+    @property
+    def control_time(self) -> datetime:
+        return self.time - timedelta(seconds=self.offset)
+
+    def check(self) -> list[Problem]:
+        """Return a problem if this clock disagrees with the control node's."""
+        return check_offset(self.host, self.offset)
+
+    def judge(self, find_problems: Judge) -> list[Problem]:
+        """Return the problems at the host's time. If its clock may be why a date is wrong, name the clock instead."""
+        problems = find_problems(self.time)
+        if not self.check() or not _has_wrong_date(problems):
+            return problems
+        doubtful = _ABOUT_DATES - {problem.code for problem in find_problems(self.control_time)}
+        return [*self.check(), *(problem for problem in problems if problem.code not in doubtful)]
+
+    def judge_both_ways(self, find_problems: Judge) -> list[Problem]:
+        """As `judge`, but also name a clock that hides a wrong date. That does not keep etcd from working today."""
+        problems = self.judge(find_problems)
+        if self.check() and _has_wrong_date(find_problems(self.control_time)):
+            return list(dict.fromkeys([*self.check(), *problems]))
+        return problems
+
+
+def _has_wrong_date(problems: list[Problem]) -> bool:
+    return any(problem.code in _ABOUT_DATES for problem in problems)
+
+
+def check_offset(host: str, offset: float) -> list[Problem]:
+    """Return a problem if a clock that is `offset` seconds ahead of the control node's disagrees with it."""
+    if abs(offset) <= TOLERANCE_SECONDS:
+        return []
+    summary = f"Its clock is {abs(offset):.0f} s {'ahead of' if offset > 0 else 'behind'} the control node's."
+    remedy = f"Correct the clock of {host}, unless the control node's is the wrong one. Then rerun."
+    return [Problem("clock-skew", host, summary, remedy)]
+
 
 def check_clock(facts: HostFacts) -> list[Problem]:
     """Return a problem if a host's clock disagrees with the control node's."""
-    if abs(offset := facts.machine.clock_offset) <= TOLERANCE_SECONDS:
-        return []
-    summary = f"Its clock is {abs(offset):.0f} s {'ahead of' if offset > 0 else 'behind'} the control node's."
-    remedy = f"Correct the clock of {facts.name}, unless the control node's is the wrong one. Then rerun."
-    return [Problem("clock-skew", facts.name, summary, remedy)]
+    return Clock.of(facts).check()
 
 
 def clock_advice(*hosts: HostFacts) -> str:

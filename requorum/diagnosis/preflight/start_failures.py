@@ -7,13 +7,13 @@ from collections.abc import Iterable, Sequence
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.capacity import has_alarm
-from requorum.diagnosis.preflight.clocks import check_clock
+from requorum.diagnosis.preflight.clocks import Clock
 from requorum.diagnosis.preflight.space import check_not_full
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import release_of, shown
 from requorum.facts.host import HostFacts
 from requorum.facts.network.addresses import listens_at
-from requorum.facts.pki.certificates import NOT_YET_VALID, is_address
+from requorum.facts.pki.certificates import is_address
 from requorum.facts.state.api import Member
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
@@ -120,11 +120,9 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
-    """Return the problems of a host's certificates. If a wrong clock may be why some are not valid yet, name it instead."""
+    """Return the problems of a host's certificates. If a wrong clock may be why some are not valid, name it instead."""
     moved = facts.move.certificates if facts.move else ()
-    problems = facts.certificates.problems(facts.conf, facts.machine.time, but=moved, host=facts.name)
-    others = [problem for problem in problems if problem.code != NOT_YET_VALID]
-    return [*clock, *others] if others != problems and (clock := check_clock(facts)) else problems
+    return Clock.of(facts).judge(lambda now: facts.certificates.problems(facts.conf, now, but=moved, host=facts.name))
 
 
 def down_reasons(facts: HostFacts) -> list[Problem]:

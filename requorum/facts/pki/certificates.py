@@ -341,6 +341,12 @@ class Certificates:
                     problems.append(Problem("certificate-expiring", host, summary, remedy))
         return list(dict.fromkeys(problems))
 
+    def expiring_outgoing(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
+        """Return those of the problems of `expiring` that concern a separate certificate of `OUTGOING`."""
+        settings = [pair.cert for pair in self._separate_outgoing_pairs()]
+        files = tuple(file for file in self.files if file.setting in settings)
+        return Certificates(files).expiring(now, before, host=host)
+
 
 def check_purpose(
     host: str, path: str, leaf: x509.Certificate, usages: Iterable[x509.ObjectIdentifier], names: Iterable[str]

@@ -19,6 +19,7 @@ from requorum.diagnosis.endpoints import (
     uses_own_member,
 )
 from requorum.diagnosis.preflight.certificates import REPAIR
+from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.fixtures.client_host import ClientHost
@@ -169,6 +170,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             Problem("kubernetes-certificate-expired", name, f"{expired}. The API server cannot work without it.", RENEW)
             for expired in self._left_expired(name)
         ]
+        if problems and name in self._run.reached:  # With a wrong clock, kubeadm would issue useless certificates.
+            problems = check_clock(self._run.reached[name]) or problems
         problems += [
             Problem(
                 "kubernetes-cannot-verify",

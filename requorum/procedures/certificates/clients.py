@@ -17,6 +17,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum import bundle
 from requorum.diagnosis.preflight.certificate_files import configured_kinds, paths_of
+from requorum.diagnosis.preflight.clocks import Clock
 from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificates import PAIRS, Certificates, missing_usages, trusted_by
 
@@ -41,13 +42,14 @@ def describe_expired(host: HostFacts, listing: str, renewed: Collection[str]) ->
         if path not in renewed:
             with suppress(ValueError, x509.InvalidVersion):
                 leaves[path] = x509.load_der_x509_certificate(base64.b64decode(encoded))
-    return describe_expired_clients(host.name, leaves, host.certificates, host.machine.time)
+    return describe_expired_clients(host.name, leaves, host.certificates, Clock.of(host))
 
 
 def describe_expired_clients(
-    member: str, leaves: Mapping[str, x509.Certificate], own: Certificates, now: datetime
+    member: str, leaves: Mapping[str, x509.Certificate], own: Certificates, clock: Clock
 ) -> list[str]:
     """Return the operator's task if any of these files has an expired client certificate for the member."""
+    now = min(clock.time, clock.control_time)
     expired = [path for path, leaf in leaves.items() if _is_expired_client(leaf, own, now)]
     if not expired:
         return []

@@ -18,6 +18,7 @@ from requorum.diagnosis.preflight.certificate_files import begun_kinds, configur
 from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal
 from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds, would_restart_unchanged
+from requorum.diagnosis.preflight.start_failures import check_certificates
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.members import may_join
@@ -190,7 +191,10 @@ class CertificateRepair(Repair):
             found = found.refused(self._check_renewal(found))
         found, reached = super().conclude(found), self.run.reached
         blamed = [one.host for one in found.problems if one.code in (*self.corrects, _WRITING) and one.host in reached]
-        return found.refused(problem for name in blamed for problem in rules.check_can_replace(reached[name], reached))
+        for facts in (reached[name] for name in blamed):
+            clock = [problem for problem in check_certificates(facts) if problem in check_clock(facts)]
+            found = found.refused(clock or rules.check_can_replace(facts, reached))
+        return found
 
     def _serving_renewals(self, found: Diagnosis) -> tuple[str, ...]:
         """Return the members that get new certificates while they serve. If quorum is lost, there is none to keep."""

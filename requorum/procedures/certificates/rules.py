@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from urllib.parse import urlsplit
 
+from requorum.diagnosis.preflight.certificate_expiry import find_not_renewed
 from requorum.diagnosis.preflight.certificate_files import (
     begun_kinds,
     bundle_of,
@@ -85,8 +86,8 @@ def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Ite
             yield "certificate-key-mismatch", f"{key_path} is not the key of {path}."
     leaf = chain[0]
     if not is_trusted(host, kind):
-        is_self_signed = leaf in bundle_of(host, kind)
-        if not is_self_signed and (kind != "server" or not has_separate_server_ca(host, reached.values())):
+        is_in_bundle = leaf in bundle_of(host, kind)
+        if not is_in_bundle and (kind != "server" or not has_separate_server_ca(host, reached.values())):
             yield "certificate-untrusted", f"{path} is not signed by a CA in {ca_path}."
         return
     if not check_clock(host):
@@ -133,11 +134,20 @@ def check_ca_lasts(host: HostFacts, days: int, reached: Mapping[str, HostFacts])
         if host.machine.time < end_of(first) <= limit:
             summary = (
                 f"The CA {first.subject.rfc4514_string()!r}, on which {paths_of(host, kind)[0]} depends, expires on "
-                f"{end_of(first):%Y-%m-%d %H:%M} UTC. New certificates stop working on that day too."
+                f"{end_of(first):%Y-%m-%d %H:%M} UTC. New certificates depend on it too."
             )
             remedy = f"Requorum cannot renew a CA. Renew it first, then rerun.\nSee {RENEWAL}."
             return [Problem("ca-expiring", host.name, summary, remedy)]
     return []
+
+
+def describe_not_renewed(host: HostFacts, days: int, reached: Mapping[str, HostFacts]) -> list[str]:
+    """Return a task for what still expires within `days` once the host has new certificates for etcd."""
+    tasks = [
+        f"On {host.name}, renew what Requorum does not. {one.summary} {one.remedy}"
+        for one in find_not_renewed(host, days)
+    ]
+    return tasks + [f"Renew the CA. {one.summary} See {RENEWAL}." for one in check_ca_lasts(host, days, reached)]
 
 
 def check_foreign_expiring(host: HostFacts, days: int) -> list[Problem]:
@@ -197,7 +207,7 @@ def check_can_replace(host: HostFacts, reached: Mapping[str, HostFacts], also: C
         return []
     signers, faults = find_signers(host, kinds, reached)
     if signers:
-        return check_replaceable(host, kinds, reached)
+        return check_replaceable(host, kinds, reached, host)
     directory = ca.FOLDER if host.ca.there else posixpath.dirname(paths_of(host, kinds[0])[2])
     reason, remedy = explain_no_signer(faults, directory)
     summary = f"Its certificates ({', '.join(kinds)}) cannot be issued again. {reason}"

@@ -7,6 +7,7 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
+from requorum.diagnosis.preflight.clocks import Clock
 from requorum.facts.pki.ca import certificates_of
 from requorum.inventory import EtcdAuth
 from requorum.procedures.certificates.clients import describe_expired_clients
@@ -40,4 +41,4 @@ def list_expired_clients(kubectl: Kubectl, pod: Pod, own: PodCertificates, auth:
     for path, pem in contents.items():
         if chain := certificates_of(pem):
             leaves[path] = chain[0]
-    return describe_expired_clients(pod.name, leaves, own.read, own.time)
+    return describe_expired_clients(pod.name, leaves, own.read, Clock(pod.name, own.time, own.clock_offset))

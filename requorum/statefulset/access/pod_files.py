@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 
 from requorum.remote import RemoteError, Result
 from requorum.statefulset.access.kubectl import Kubectl, last_error
@@ -38,7 +39,17 @@ def read_certificates(shell: PodShell, paths: Mapping[str, str]) -> PodCertifica
     """Return the certificates in one of Requorum's pods, which has the template's mounts. Raises RemoteError."""
     if not paths:
         return PodCertificates()
-    return parse_certificates(shell.run("certificates.sh", *paths.values()), paths)
+    asked_at = time.time()
+    return _with_clock_offset(parse_certificates(shell.run("certificates.sh", *paths.values()), paths), asked_at)
+
+
+def _with_clock_offset(certificates: PodCertificates, asked_at: float) -> PodCertificates:
+    return replace(certificates, clock_offset=_compare_clock(certificates.time.timestamp(), asked_at).certain)
+
+
+def _compare_clock(seconds: float, asked_at: float) -> ClockOffset:
+    """Return the offset of a clock that has shown these whole seconds at some time between `asked_at` and now."""
+    return ClockOffset(least=seconds - time.time(), most=seconds + 1 - asked_at)
 
 
 def has_deleted_database(kubectl: Kubectl, pod: Pod) -> bool:
@@ -62,16 +73,17 @@ def read_clock(kubectl: Kubectl, pod: Pod | PodShell) -> ClockOffset | None:
         answer = "".join(pod.run("date +%s"))
     if not answer.isdecimal():
         return None
-    return ClockOffset(least=int(answer) - time.time(), most=int(answer) + 1 - asked_at)
+    return _compare_clock(int(answer), asked_at)
 
 
 def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths: Mapping[str, str]) -> PodCertificates:
     if replica.pod is None or not replica.is_running or replica.node_error:
         return PodCertificates(unread="its container does not run, or cannot be reached")
     script = load_script("certificates.sh")
+    asked_at = time.time()
     result = _run_in_member(surveyor.kubectl, replica.pod, "read the certificates", script, *paths.values())
     if result.exit == 0:
-        return parse_certificates(result.stdout.splitlines(), paths)
+        return _with_clock_offset(parse_certificates(result.stdout.splitlines(), paths), asked_at)
     if result.exit != _NOT_FOUND and not is_shell_missing(result.stderr):
         return PodCertificates(unread=f"the certificates could not be read: {last_error(result.stderr)}")
     if surveyor.temporary is None:

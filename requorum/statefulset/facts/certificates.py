@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timezone
 
 from requorum.facts.pki.ca import certificates_of
-from requorum.facts.pki.certificates import PAIRS, CertificateFile, Certificates
+from requorum.facts.pki.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
 from requorum.statefulset.facts.settings import Settings
 
 
@@ -18,6 +18,8 @@ class PodCertificates:
     """By the clock of the pod's node, if any file was read."""
     unread: str = ""
     """Why some or all files were not read."""
+    clock_offset: float = 0.0
+    """How many seconds `time` is known to be ahead of the control node's clock."""
 
 
 def list_certificate_files(settings: Settings, *, has_peers: bool) -> dict[str, str]:
@@ -25,9 +27,9 @@ def list_certificate_files(settings: Settings, *, has_peers: bool) -> dict[str, 
     pairs = []
     listened = settings.get("listen-client-urls")
     if "https:" in listened or not listened:
-        pairs.append(PAIRS["server"])
+        pairs += [PAIRS["server"], OUTGOING["server"]]
     if has_peers and any(url.startswith("https:") for url in settings.peer_urls):
-        pairs.append(PAIRS["peer"])
+        pairs += [PAIRS["peer"], OUTGOING["peer"]]
     paths = {}
     for pair in pairs:
         for setting in (pair.cert, pair.ca):

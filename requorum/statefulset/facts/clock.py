@@ -11,3 +11,8 @@ class ClockOffset:
 
     least: float
     most: float
+
+    @property
+    def certain(self) -> float:
+        """The value in the range that is closest to 0."""
+        return min(max(0.0, self.least), self.most)

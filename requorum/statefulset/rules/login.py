@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from requorum import invocation
+from requorum.diagnosis.preflight.clocks import check_offset
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.facts.pki.ca import is_valid
@@ -82,6 +83,8 @@ def check_restored_login(
     consequence = "Requorum could not log in to the restored cluster."
     if not login.has_etcdctl:
         return [Problem("etcdctl-missing", "", f"{consequence} The image has no etcdctl in PATH.", _GIVE_ETCDCTL)]
+    if clock := _check_clock(login):
+        return clock
     if fault := _find_certificate_fault(login):
         return [Problem("auth-certificate-unusable", "", f"{consequence} {fault}", _GIVE_CERTIFICATE)]
     if users is None:
@@ -106,6 +109,16 @@ def check_restored_login(
     if login.certificate and not login.user:
         summary += f" That is the common name of {login.certificate.path}."
     return [Problem("auth-not-root", "", summary, _GIVE_CREDENTIALS)]
+
+
+def _check_clock(login: Login) -> list[Problem]:
+    """Return a problem if the pods' clock may be why the certificate is not valid."""
+    if login.certificate is None or all(is_valid(leaf, login.mounted.time) for leaf in login.certificate.chain[:1]):
+        return []
+    if not check_offset("", login.mounted.clock_offset):
+        return []
+    summary = f"{login.certificate.path} is not valid by the pods' clock, which differs from the control node's."
+    return [Problem("clock-skew", "", summary, "Correct the clock that is wrong, and rerun.")]
 
 
 def _find_certificate_fault(login: Login) -> str:

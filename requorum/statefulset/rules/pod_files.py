@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.clocks import Clock
 from requorum.facts.pki.certificates import NOT_YET_VALID
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.certificates import PodCertificates
@@ -23,15 +24,22 @@ _SAVE_OPEN_DATABASE = (
     "the database from /proc/PID/fd of its process. Once `requorum inspect FILE` shows that the copy is intact, "
     "recover with `--restore FILE --accept-loss`."
 )
-_CHECK_CLOCK = "Correct the clock of the pod's node, or wait until then."
+_REMEDIES = {
+    NOT_YET_VALID: "Correct the clock of the pod's node, or wait until then.",
+    "clock-skew": "Correct the clock of the pod's node, unless the control node's is the wrong one. Then rerun.",
+}
 
 
 def check_certificates(member: str, certificates: PodCertificates, days: int = 0) -> list[Problem]:
-    """Return a problem for each certificate that is not valid now, or expires within `days`."""
-    now = certificates.time
-    problems = certificates.read.check_dates(now, host=member)
-    problems += certificates.read.expiring(now, now + timedelta(days=days), host=member)
-    return [replace(problem, remedy=_CHECK_CLOCK if problem.code == NOT_YET_VALID else _RENEW) for problem in problems]
+    """Return a problem for each certificate that is not valid now or expires within `days`, or for a wrong clock."""
+
+    def find_problems(now: datetime) -> list[Problem]:
+        problems = certificates.read.check_dates(now, host=member)
+        return problems + certificates.read.expiring(now, now + timedelta(days=days), host=member)
+
+    clock = Clock(member, certificates.time, certificates.clock_offset)
+    problems = clock.judge_both_ways(find_problems) if days else clock.judge(find_problems)
+    return [replace(problem, remedy=_REMEDIES.get(problem.code, _RENEW)) for problem in problems]
 
 
 def explain_deleted_database(member: str) -> Problem:

@@ -11,11 +11,11 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab import authority
+from requorum.diagnosis.preflight.certificate_expiry import check_client_certificates
 from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     ca_hosts,
     certificate_orders,
-    check_client_certificates,
 )
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
@@ -350,7 +350,7 @@ def test_a_client_certificate_is_replaced_only_on_request_and_if_etcd_would_reje
     ids=["valid", "expiring", "expired", "missing"],
 )
 def test_a_client_certificate_that_will_not_last_is_reported(client, codes):
-    problems = check_client_certificates(node(client), days=30)
+    problems = check_client_certificates(node(client), 30, NOW)
     assert [(problem.code, problem.host) for problem in problems] == [(code, name(2)) for code in codes]
     assert all("/etc/kubernetes/pki/apiserver-etcd-client.crt" in problem.summary for problem in problems)
 

@@ -15,19 +15,22 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from lab import pki
 from requorum.api import operations
 from requorum.changes import Change
+from requorum.diagnosis.preflight import certificate_expiry
 from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     certificate_orders,
-    check_client_certificates,
 )
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import preamble
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca, certificate_requests, certificates
+from requorum.problems import Problem
 from requorum.procedures.certificates.changes import SIGNED, signed_path
-from requorum.procedures.certificates.rules import add_renewals
+from requorum.procedures.certificates.rules import add_renewals, describe_not_renewed
 from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
 from tests.unit.ca_folder import ME, RelocatedShell
+from tests.unit.cluster_pki import ROOT, make_leaf
+from tests.unit.made_certificates import encoded
 
 PKI = "/etc/kubernetes/pki"
 SETTINGS = {
@@ -93,6 +96,10 @@ def orders(signer: HostFacts, joiner: HostFacts, *renewed: str) -> list[Certific
     reached = {f.name: f for f in (signer, joiner)}
     usual = certificate_orders(inventory(), reached, signer.name, [joiner.name], {})
     return list(add_renewals(usual, reached, renewed, {}).values())
+
+
+def check_client_certificates(host: HostFacts, days: int) -> list[Problem]:
+    return certificate_expiry.check_client_certificates(host, days, host.machine.time)
 
 
 def issue(signer: Node, joiner: Node, *renewed: str) -> CertificateOrder:
@@ -188,3 +195,21 @@ def test_refusals(signer: Node, joiner: Node, tmp_path: Path) -> None:
     assert f"is not the certificate of {PKI}/etcd/ca.key" in refusal(host)
     signer.path(f"{PKI}/etcd/ca.key").unlink()
     assert f"No reachable host has the CA's key, {PKI}/etcd/ca.key" in refusal(host)
+
+
+def test_the_other_certificates_and_the_kubeconfigs_are_named(joiner: Node) -> None:
+    ending, lasting = (make_leaf(ROOT, ["node"], days) for days in (10, 300))
+    joiner.path(PKI).mkdir(parents=True)
+    joiner.path(f"{PKI}/apiserver.crt").write_text(ending.pem + ending.key_pem)
+    joiner.path(f"{PKI}/front-proxy-client.crt").write_text(lasting.pem)
+    for file, users in {"scheduler.conf": [ending], "admin.conf": [ending, lasting]}.items():
+        lines = [f"- user:\n    client-certificate-data: {encoded(user.pem.encode())}\n" for user in users]
+        joiner.path(f"/etc/kubernetes/{file}").write_text("".join(lines))
+    host = joiner.facts
+    assert not any(b"PRIVATE" in pem for _, pem in host.ca.kubeadm.others)
+    (problem,) = [found for found in certificate_expiry.check_expiry(host, 30) if found.code == "certificate-expiring"]
+    assert f"in {PKI}/apiserver.crt, /etc/kubernetes/scheduler.conf. " in problem.summary
+    (task,) = describe_not_renewed(host, 30, {})
+    assert problem.remedy.endswith("\n  kubeadm certs renew all")
+    assert task.endswith(problem.remedy)
+    assert describe_not_renewed(host, 5, {}) == []

@@ -140,7 +140,7 @@ def test_the_step_fails_if_the_member_keeps_its_old_certificate(monkeypatch: pyt
     monkeypatch.setattr(steps, "wait_for", lambda read, expected, timeout: answers.append(read() == expected))
     host = SimpleNamespace(name=name, facts=run.reached[name], etcd=SimpleNamespace(log_advice=""))
     authority = SimpleNamespace(is_renewing=lambda _: False, faults_now=lambda _: [], check_served=lambda _: ["old"])
-    authority.check_reachable = lambda _: []
+    authority.check_reachable = authority.remaining_tasks = lambda _: []
     authority.renewal_advice = lambda _, may_abort=True: ""
     asked = []
     authority.check_accepted_by = lambda _, other: asked.append(other) or []

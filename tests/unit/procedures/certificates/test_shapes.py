@@ -119,7 +119,10 @@ def as_peer(settings):
     ids=["renewal", "repair"],
 )
 def test_a_new_certificate_keeps_its_chain_subject_names_usages_and_key_type(tmp_path, has_database, trusted, days):
-    member = Member(tmp_path, SEPARATE)
+    check_content_is_kept(Member(tmp_path, SEPARATE), has_database, trusted, days)
+
+
+def check_content_is_kept(member, has_database, trusted, days):
     old = make_leaf(ISSUING, [member.address, "db.example.com", SPIFFE], days, SUBJECT, USAGES)
     member.write({"server.crt": old.pem + ISSUING.pem, "server.key": old.key_pem, "trusted.crt": trusted})
     member.hold_ca(ISSUING, has_database=has_database)
