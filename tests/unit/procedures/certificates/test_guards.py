@@ -22,6 +22,10 @@ from tests.unit.procedures.certificates.test_procedure import _use_tls  # noqa: 
 from tests.unit.procedures.certificates.test_renewal import renewal
 
 ADDRESS = "10.0.0.10"
+URLS = {
+    "ETCD_ADVERTISE_CLIENT_URLS": f"https://{ADDRESS}:2379",
+    "ETCD_INITIAL_ADVERTISE_PEER_URLS": f"https://{ADDRESS}:2380",
+}
 EXPIRING_AND_EXPIRED = pytest.mark.parametrize("days", [10, -1], ids=["renewal", "repair"])
 
 
@@ -35,7 +39,7 @@ def member(leaf, chain=(ISSUING,), trusted=(ROOT,), signer=ISSUING, **settings):
         files.append(CertificateFile(pair.ca, "/etc/etcd/ca.crt", True, "".join(ca.pem for ca in trusted).encode()))
     return replace(
         facts(0),
-        conf=conf(0, **CONF, **settings),
+        conf=conf(0, **CONF, **URLS, **settings),
         machine=machine(0, clock=time.time()),
         certificates=Certificates(tuple(files)),
         ca=Ca(keys=(CaKey("/etc/etcd/ca.key", public_pem(signer.certificate)),)),

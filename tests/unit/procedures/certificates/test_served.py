@@ -16,7 +16,6 @@ from requorum.procedures.certificates.fixture import Authority
 from tests.unit.cluster_pki import ISSUING, ROOT, make_leaf
 from tests.unit.local_shell import LocalShell
 from tests.unit.procedures.certificates.test_guards import ADDRESS, member, order_for, with_file
-from tests.unit.procedures.certificates.test_procedure import _use_tls  # noqa: F401
 
 
 @contextmanager
