@@ -71,8 +71,9 @@ class World:
     """The hosts whose snapshot changes on its way."""
 
     def add(self, facts: HostFacts, snapshot: bytes | None = None, revision: int = 1) -> None:
-        status = facts.api.status and replace(facts.api.status, revision=revision)
-        self.hosts[facts.name] = replace(facts, api=replace(facts.api, status=status))
+        status = facts.api.status and replace(facts.api.status, revision=revision, raft_index=99999)
+        long_running = replace(facts.machine, uptime=1e6)
+        self.hosts[facts.name] = replace(facts, api=replace(facts.api, status=status), machine=long_running)
         directory = self.root / facts.name
         directory.mkdir(exist_ok=True)
         (directory / "db").write_bytes(SAMPLE.snapshot() if snapshot is None else snapshot)
