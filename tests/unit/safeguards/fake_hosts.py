@@ -51,6 +51,7 @@ class FakeHosts(FakeCluster):
 
     def read_plan(self, run: Run) -> Plan:
         diagnosis = run.current_diagnosis
+        kept = set()
         if diagnosis.snapshot:
             revision = diagnosis.snapshot.revision
         else:
@@ -63,6 +64,7 @@ class FakeHosts(FakeCluster):
             replaces=diagnosis.joiners,
             keeps_v2=diagnosis.snapshot is None,
             removes_force_flag=any(repair.name == UNFORCE_REPAIR for repair in diagnosis.repairs),
+            index=self.find_index(kept),
         )
 
 
@@ -222,6 +224,8 @@ class FakeRemote:
         if "[.]snap$" in script:
             directories = (shlex.split(heading)[1], shlex.split(last)[3])
             return _join(name for directory in directories for name in self._list(directory))
+        if match := re.fullmatch(r"ls (\S+)/ 2>/dev/null \| grep -Ex '(.*)' \|\| true", last):
+            return _join(name for name in self._list(match[1]) if re.fullmatch(match[2], name))
         if script.startswith("ls /") and heading == last:
             return _join(self._list(last.split()[1]))
         if heading == "#: list the WAL segments":
@@ -236,6 +240,8 @@ class FakeRemote:
             return _join([*self._read_process(), "--- and ---", "094B 094C" if self._member.is_running else ""])
         if heading == "#: look for Patroni's data":
             return "no\n"
+        if heading == "#: search the database for keys of Kubernetes":
+            raise CommandError  # grep finds none.
         if heading == "#: search for snapshots":
             return ""
         if "stat -f -c '%a %S %c %d'" in script and heading.startswith("for place in "):

@@ -112,14 +112,14 @@ class FakeK3s(FakeCluster):
         for block in run.stage.blocks:
             assert "  mv " not in block or 0 < block.index("  tar ") < block.index("  mv "), block
         if work.salvage:
-            return Plan(work.salvage.revision, rebuilds=True)
+            return Plan(work.salvage.revision, rebuilds=True, index=self.find_index())
         if work.snapshot:
             assert "--cluster-reset-restore-path" in text
-            return Plan(self.situation.restore.revision(), rebuilds=True)
+            return Plan(self.situation.restore.revision(), rebuilds=True, index=self.find_index())
         for name in set(work.kept) - set(work.enlarged):
             assert not re.search(rf"On {name}, as root:(\n  .*)*\n  (systemctl stop|mv) ", text), text
         revision = max(self.situation.member(name).data.revision() for name in work.kept)
-        return Plan(revision, starts=work.starts, replaces=work.rejoins)
+        return Plan(revision, starts=work.starts, replaces=work.rejoins, index=self.find_index(work.kept))
 
     def _write_server(self, name: str) -> None:
         situation = self.situation

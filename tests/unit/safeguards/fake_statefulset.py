@@ -49,9 +49,10 @@ class FakeStatefulSet(FakeCluster):
     def read_plan(self, run: StatefulSetRun) -> Plan:
         work = run.work
         if work.forecast:
-            return Plan(revision=work.forecast.revision, rebuilds=True, keeps_v2=False)
+            return Plan(revision=work.forecast.revision, rebuilds=True, keeps_v2=False, index=self.find_index())
         revision = max(self.situation.member(name).data.revision() for name in work.kept)
-        return Plan(revision=revision, rebuilds=work.stops_all, starts=work.start, replaces=work.replaced)
+        index = self.find_index(work.kept)
+        return Plan(revision=revision, rebuilds=work.stops_all, starts=work.start, replaces=work.replaced, index=index)
 
 
 class FakeServer(FakeApi):
@@ -206,6 +207,8 @@ def _send(disk: dict[str, bytes], directories: dict[str, str]) -> bytes:
         for path, content in disk.items():
             if os.path.dirname(path) == directory:
                 output += f"file {label}/{os.path.basename(path)} {len(content)}\n".encode()
+                if not content:
+                    continue
                 output += f"block 0 {len(content)} {hashlib.sha256(content).hexdigest()}\n".encode() + content
     return output
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib.util
 import tempfile
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -29,10 +29,13 @@ from requorum.plugin.steps.step import StepContext, StepSkippedError, set_curren
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.request import Request
+from requorum.salvage.sources import Replay, Sources
 from tests.unit.procedures.backup.test_catalog import saved
 from tests.unit.safeguards.situation import Situation
 
 PROJECT = Path(__file__).parents[3]
+_CHOOSE = Sources.choose
+_RESCUE = Sources.rescue
 
 
 @dataclass(frozen=True)
@@ -51,6 +54,8 @@ class Plan:
     saves_open_files: bool = False
     """It only copies files that etcd has open back to the disk, and then surveys again."""
     removes_force_flag: bool = False
+    index: int = field(default=0, compare=False)
+    """The last entry of the recorded cluster that the data includes."""
 
 
 @dataclass
@@ -79,6 +84,25 @@ class FakeCluster(ABC):
         self.monkeypatch = monkeypatch
         self._unknown: list[str] = []
         monkeypatch.setattr("requorum.audit.journal.file.Journal.add", lambda journal, record: None)  # for speed
+        self._salvaged_index = 0
+        for method in (_CHOOSE, _RESCUE):
+            monkeypatch.setattr(Sources, method.__name__, self._watch(method))
+
+    def _watch(self, choose: Callable[..., Replay]) -> Callable[..., Replay]:
+        def watched(*arguments: Any) -> Replay:
+            chosen = choose(*arguments)
+            self._salvaged_index = chosen.last_index
+            return chosen
+
+        return watched
+
+    def find_index(self, kept: Iterable[str] = ()) -> int:
+        """Return `Plan.index` if these members keep their data. Without any, it is that of the restore or the salvage."""
+        if kept:
+            return max(self.situation.member(name).data.index() for name in kept)
+        if self.situation.restore and not self.situation.to_revision:
+            return self.situation.restore.index()
+        return self._salvaged_index
 
     @abstractmethod
     def connect(self) -> dict[str, Any]:
@@ -129,7 +153,7 @@ class FakeCluster(ABC):
         """Yield the surveyed cluster, or None if the survey itself refuses."""
         directory = Path(tempfile.mkdtemp(dir=self.directory))
         inventory = with_decisions(inventories.load(self._write_inventory(directory)), flags)
-        request = Request(decisions=flags)
+        request = Request(decisions=flags, to_revision=self.situation.to_revision)
         if self.situation.restore and mode == "recovery":
             (directory / "snapshot.db").write_bytes(self.situation.restore.snapshot())
             request = replace(request, restore=str(directory / "snapshot.db"))

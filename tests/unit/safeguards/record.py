@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.unit.safeguards.situation import ARCHIVE, NAMES, QUESTIONS, settings_of
 
-KEPT_BYTES = 32 << 10
+KEPT_BYTES = 48 << 10
 """etcd preallocates its files. Only zeros follow this many bytes, and they are left out."""
 
 
@@ -55,15 +55,35 @@ class Recorder:
         for number in range(count):
             self.ask(name, "put", f"/{prefix}/{number}", f"value {number}")
 
+    def directory(self, name: str) -> Path:
+        return self._work / name / "member"
+
+    def fill_segment(self, name: str) -> None:
+        """Write until the WAL has a second segment, and remove those writes from the databases."""
+        command = ["etcdctl", f"--endpoints=http://{name}.peers:2379", "--command-timeout=60s", "put", "/big"]
+        while len(list(self.directory(name).glob("wal/*.wal"))) < 2:
+            subprocess.run(command, input=b"0" * 1_400_000, stdout=subprocess.DEVNULL, check=True)
+        self.ask(name, "del", "/big")
+        revision = json.loads(self.ask(name, "put", "/small", "value", "-w", "json"))["header"]["revision"]
+        self.ask(name, "compact", "--physical", str(revision))
+        time.sleep(2)
+        self.ask(name, "defrag", "--cluster", "--command-timeout=60s")
+
     def save(self, moment: str, learner: str = "") -> None:
-        """Save the members' files as a power loss would leave them. A learner answers only for its status."""
+        """Save the members' files as a power loss would leave them. A learner answers only for its status.
+
+        Only the newest WAL segment and Raft snapshot are saved, as if etcd had purged the others.
+        """
         time.sleep(0.5)
-        for name in self._running:
-            for path in sorted((self._work / name / "member").glob("*/*")):
+        for name, process in self._running.items():
+            directory = self.directory(name)
+            snapshots = sorted(directory.glob("snap/*.snap"))
+            for path in (directory / "snap/db", *snapshots[-1:], max(directory.glob("wal/*.wal"))):
                 content = path.read_bytes()
-                assert not content[KEPT_BYTES:].strip(b"\0")
-                if path.suffix != ".tmp":
-                    self._add(f"{moment}/{name}/{path.parent.name}/{path.name}", content[:KEPT_BYTES])
+                assert not content[KEPT_BYTES:].strip(b"\0"), path
+                self._add(f"{moment}/{name}/{path.parent.name}/{path.name}", content[:KEPT_BYTES])
+            if process.poll() is not None:
+                continue
             topics = ["status"] if name == learner else QUESTIONS
             answers = {topic: self.ask(name, *QUESTIONS[topic], "-w", "json") for topic in topics}
             self._add(f"{moment}/{name}/answers.json", json.dumps(answers, indent=1).encode())
@@ -84,6 +104,7 @@ def record(cluster: Recorder) -> None:
     cluster.save("behind")
     cluster.write(first, "late", 5)
     cluster.save("current")
+    record_keyless_changes(cluster, "")
     members = json.loads(cluster.ask(first, "member", "list", "-w", "json"))["members"]
     [member_id] = [member["ID"] for member in members if member["name"] == third]
     cluster.wipe([third])
@@ -105,6 +126,42 @@ def record(cluster: Recorder) -> None:
     cluster.start([third], f"--initial-cluster={third}=http://{third}.peers:2380")
     cluster.write(third, "alone", 3)
     cluster.save("other-cluster")
+
+    cluster.wipe()
+    record_purged_cluster(cluster)
+
+
+def record_keyless_changes(cluster: Recorder, prefix: str) -> None:
+    """Record changes that do not raise the revision."""
+    first = NAMES[0]
+    lease = cluster.ask(first, "lease", "grant", "3600").split()[1]
+    cluster.save(f"{prefix}with-lease")
+    cluster.ask(first, "lease", "revoke", lease)
+    cluster.save(f"{prefix}lease-ended")
+    cluster.ask(first, "user", "add", "joiner", "--no-password")
+    cluster.save(f"{prefix}with-user")
+
+
+def record_purged_cluster(cluster: Recorder) -> None:
+    """Record a cluster whose WAL no longer has its first keys, and what etcd does there when it starts without a file."""
+    first, second, third = NAMES
+    cluster.start(NAMES, "--snapshot-count=20")
+    cluster.write(first, "early", 5)
+    cluster.fill_segment(first)
+    cluster.write(first, "middle", 20)
+    cluster.stop(NAMES)
+    cluster.start(NAMES)
+    cluster.save("purged-behind")
+    cluster.write(first, "late", 5)
+    cluster.save("purged")
+    record_keyless_changes(cluster, "purged-")
+
+    cluster.stop(NAMES)
+    cluster.wipe([third])
+    shutil.rmtree(cluster.directory(first) / "wal")
+    (cluster.directory(second) / "snap/db").write_bytes(b"")
+    cluster.start(NAMES)
+    cluster.save("started-without-files")
 
 
 def main() -> None:

@@ -29,6 +29,18 @@ QUESTIONS = {
     "keys": ("get", "", "--from-key"),
 }
 """What each member was asked with etcdctl when it was recorded."""
+DAMAGE = {
+    "wal": "walpb: crc mismatch",
+    "db": "invalid database",
+    "no-wal": "member 1c70f9bbb41018f has already been bootstrapped",
+    "empty-db": "failed to find database snapshot file (snap: snapshot file doesn't exist)",
+    "new-wal": "tocommit(94) is out of range [lastIndex(7)]",
+}
+"""What etcd logs for each kind of damage.
+
+`wal` is a record with a wrong checksum, and `db` a database without its first pages. With `new-wal`, etcd has already
+been started without its WAL, and has begun another.
+"""
 
 
 def address_of(name: str) -> str:
@@ -61,15 +73,20 @@ class Data:
     owner: str = ""
     """The member that wrote it, if that is not the one that has it now."""
     damaged: str = ""
-    """`wal` for a record with a wrong checksum, or `db` for a database without its first pages."""
+    """One of `DAMAGE`; empty if the files are as etcd has left them."""
 
     def files(self, name: str) -> dict[str, bytes]:
         """Return the content of each file, by its path below `member`."""
         prefix = f"{self.moment}/{self.owner or name}/"
         files = {}
         for path, content in _read_archive().items():
+            if self.damaged in ("no-wal", "new-wal") and path.endswith(".wal"):
+                continue
             if path.startswith((f"{prefix}snap/", f"{prefix}wal/")):
                 files[path.removeprefix(prefix)] = self._damage(path, content)
+        if self.damaged == "new-wal":
+            new = Data("unwritten", self.owner).files(name)
+            files |= {path: content for path, content in new.items() if path.endswith(".wal")}
         assert files, f"{prefix} was not recorded"
         return files
 
@@ -85,10 +102,17 @@ class Data:
     def revision(self) -> int:
         return self.header()["revision"]
 
+    def index(self) -> int:
+        """Return the Raft index. Unlike the revision, it also shows a change of users, roles or leases."""
+        return json.loads(self.answer(NAMES[0], "status"))[0]["Status"]["raftIndex"]
+
     def _damage(self, path: str, content: bytes) -> bytes:
         if self.damaged == "wal" and path.endswith(".wal"):
-            assert b"/early/2" in content
-            return content.replace(b"/early/2", b"/early/?")
+            key = b"/middle/2" if self.moment.startswith("purged") else b"/early/2"
+            assert key in content
+            return content.replace(key, key[:-1] + b"?")
+        if self.damaged == "empty-db" and path.endswith("/db"):
+            return b""
         if self.damaged == "db" and path.endswith("/db"):
             return bytes(8192) + content[8192:]
         return content
@@ -133,7 +157,7 @@ class Member:
         elif not self.data.damaged:
             return json.dumps({"level": "panic", "msg": "tocommit(9) is out of range [lastIndex(4)]"})
         else:
-            error = {"wal": "walpb: crc mismatch", "db": "invalid database"}[self.data.damaged]
+            error = DAMAGE[self.data.damaged]
         return json.dumps(
             {"level": "fatal", "caller": "etcdmain/etcd.go:204", "msg": "discovery failed", "error": error}
         )
@@ -168,6 +192,8 @@ class Situation:
     """A script starts etcd, and first empties a data directory that lacks the file `.ready`."""
     is_unfinished: bool = False
     """An interrupted recovery has left its marker."""
+    to_revision: str = ""
+    """The value of `--to-revision`, or `rescue` for `--rescue`."""
 
     def member(self, name: str) -> Member:
         return self.members[NAMES.index(name)]
@@ -191,7 +217,7 @@ class Situation:
         if revision := re.search(r"--rev=([1-9]\d*)", arguments):
             if int(revision[1]) > answer["header"]["revision"]:
                 raise EtcdctlError("etcdserver: mvcc: required revision is a future revision")
-            answer["kvs"] = [key for key in answer["kvs"] if key["create_revision"] <= int(revision[1])]
+            answer["kvs"] = [key for key in answer.get("kvs", []) if key["create_revision"] <= int(revision[1])]
             answer["count"] = len(answer["kvs"])
         if limit := re.search(r"--limit=([1-9]\d*)", arguments):
             answer["kvs"] = answer.get("kvs", [])[: int(limit[1])]
