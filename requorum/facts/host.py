@@ -9,6 +9,7 @@ from typing import Literal, final
 
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.membership import voters_of
 from requorum.etcd.storage.wal.fork import Fork
 from requorum.etcd.versions import capabilities
@@ -113,6 +114,8 @@ class HostFacts:
     """The revision of a database that has no WAL; 0 if there is none, or if it was never written to."""
     db_only_index: int = 0
     """The consistent index of that database."""
+    keyless: Keyless | None = None
+    """The users, roles and leases in its database. They are read only if some member cannot start on its data."""
     forks: Mapping[str, Fork] = field(default_factory=dict)
     """For a member that does not serve, how its WAL differs from those of the intact members, by host."""
     nearby_data: tuple[NearbyData, ...] = ()
@@ -133,6 +136,8 @@ class HostFacts:
     """The marker of the last finished restore whose cluster this host was a member of."""
     matches_snapshot: bool | None = None
     """Its database is of the same history as the snapshot to restore; None if they were not compared."""
+    beyond_snapshot: Mapping[str, str] = field(default_factory=dict)
+    """What that snapshot lacks of its users, roles and leases, by nearby folder. The member's own data has the key ""."""
     has_v2_data: bool = False
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
     agreement: Agreement | None = None

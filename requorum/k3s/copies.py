@@ -18,6 +18,7 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, call, survey_servers
@@ -53,6 +54,15 @@ class Copy:
         return self.server.is_serving and not self.path
 
 
+def is_ahead_of_members(spare: Inspection, members: Sequence[Inspection]) -> bool:
+    """Return whether a snapshot or another directory has later keys, users, roles or leases than every member."""
+    revision = max((member.highest_revision for member in members), default=1)
+    if spare.highest_revision != revision:
+        return spare.highest_revision > revision
+    level = [member for member in members if member.highest_revision == revision]
+    return bool(level) and all(find_lacking(member.last_keyless, spare.last_keyless) for member in level)
+
+
 class Copies:
     """Fetches data when it is first needed, and keeps it until `cleanup` is closed. Every read may raise RemoteError."""
 
@@ -85,19 +95,21 @@ class Copies:
     def spares(self) -> list[Copy]:
         """The snapshots and other directories that are ahead of the members, or all of them if no database is intact."""
         serving = [server.revision for group in self._survey.groups for server in group]
-        revision = max(serving, default=0) or max(
-            (copy.inspection.highest_revision for copy in self.members), default=0
-        )
         needs_base = not serving and all(copy.inspection.database.damage for copy in self.members)
         copies = []
         for server in self._survey.servers.values():
             for path in filter(None, (*server.nearby, server.snapshot)):
-                if serving and (_REPLACED.search(path) or self._peek_revision(server, path) <= revision):
+                if serving and (_REPLACED.search(path) or self._peek_revision(server, path) <= max(serving)):
                     continue
                 inspection = self._fetch_spare(server, path)
-                if inspection and (needs_base or inspection.highest_revision > revision):
+                if inspection and (needs_base or self._is_ahead(inspection, serving)):
                     copies.append(Copy([server], inspection, path))
         return copies
+
+    def _is_ahead(self, spare: Inspection, serving: Sequence[int]) -> bool:
+        if serving:
+            return spare.highest_revision > max(serving)
+        return is_ahead_of_members(spare, [copy.inspection for copy in self.members])
 
     def _peek_revision(self, server: Server, path: str) -> int:
         """Return the revision of a database without fetching it; 0 if it is compressed or damaged."""

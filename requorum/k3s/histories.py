@@ -12,8 +12,9 @@ from requorum import invocation
 from requorum.consent import Consent, LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import command, lines
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import bootstrap_entries
-from requorum.k3s.copies import Copies, Copy
+from requorum.k3s.copies import Copies, Copy, is_ahead_of_members
 from requorum.k3s.facts import Server, Survey
 from requorum.parsing.urls import host_of
 from requorum.problems import Evidence, Problem, RefusalError
@@ -58,6 +59,8 @@ def choose_data(survey: Survey, copies: Copies, consent: Consent) -> Kept:
     if serving and not spare and is_newer(newest.inspection, serving.inspection):
         needs_salvage = _keeps_newer_data(newest, serving, consent)
         newest = newest if needs_salvage else serving
+    elif not serving and not spare and _has_only_damaged_copy(side):
+        needs_salvage = not consent.allows(LossKind.DAMAGED_MEMBER)
     return Kept(
         serving=serving.servers if serving else (),
         idle=[copy for copy in side if not copy.is_serving and not copy.path],
@@ -67,10 +70,26 @@ def choose_data(survey: Survey, copies: Copies, consent: Consent) -> Kept:
     )
 
 
+def _has_only_damaged_copy(side: Sequence[Copy]) -> bool:
+    """Return whether a damaged member has committed writes that the intact ones lack, so that a start would lose them."""
+    intact = [copy.inspection for copy in side if copy.inspection.starts == "yes"]
+    damaged = [copy.inspection for copy in side if copy.inspection.starts != "yes"]
+    if not intact:
+        return False
+    best = max(intact, key=lambda inspection: inspection.last)
+    for inspection in damaged:
+        if (inspection.revision or 0) > best.highest_revision or inspection.committed > best.last[1]:
+            return True
+        if find_lacking(best.last_keyless, inspection.keyless):
+            return True
+    return False
+
+
 def _choose_spare(spares: Sequence[Copy], written: Sequence[Copy], consent: Consent) -> Copy | None:
     """Return the snapshot or the misplaced data that the operator wants instead of the members' older data."""
     revision = max((copy.inspection.highest_revision for copy in written), default=1)
-    ahead = [copy for copy in spares if copy.inspection.highest_revision > revision]
+    members = [copy.inspection for copy in written]
+    ahead = [copy for copy in spares if is_ahead_of_members(copy.inspection, members)]
     ahead.sort(key=lambda copy: copy.inspection.highest_revision, reverse=True)
     if not ahead:
         return None
@@ -87,6 +106,8 @@ def _choose_spare(spares: Sequence[Copy], written: Sequence[Copy], consent: Cons
     )
     code = "backup-data-lost" if best.path == best.server.snapshot else "misplaced-data"
     summary = f"{best.path} has data up to revision {best.inspection.highest_revision}, but {found}."
+    if best.inspection.highest_revision == revision:
+        summary = f"{best.path} has changes of users, roles or leases that the members lack."
     raise RefusalError([Problem(code, best.server.name, summary, remedy, flags, Evidence.MISSING_DATA)])
 
 

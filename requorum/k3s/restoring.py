@@ -16,6 +16,7 @@ from requorum.diagnosis.wording import command, lines
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.descent import Relation
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.histories import plan_command
@@ -78,7 +79,7 @@ def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
         is_unrelated = (
             not given.is_bumped and relations.relation(given.inspection, history.newest) is Relation.DIFFERENT
         )
-        if is_unrelated or _find_last_revision(history) > given.unbumped_revision:
+        if is_unrelated or _find_last_revision(history) > given.unbumped_revision or _has_later_keyless(history, given):
             ahead.append(history.newest.source.label)
     if not ahead:
         return "No server that was read has a write that the snapshot lacks."
@@ -93,6 +94,16 @@ def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
         plan_command(flags),
     )
     raise RefusalError([Problem("restore-would-lose-data", "", loss, remedy, flags, Evidence.OPERATOR_REQUEST)])
+
+
+def _has_later_keyless(history: History, given: Given) -> bool:
+    """Return whether the snapshot lacks users, roles or leases that a database has after the newest WAL."""
+    for inspection in history.kept:
+        if inspection in history.before_restore:
+            continue
+        if find_lacking(given.inspection.keyless, inspection.keyless_after(history.newest.stretches)):
+            return True
+    return False
 
 
 def _find_last_revision(history: History) -> int:

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import chain
 
 from requorum.consent import LossKind
 from requorum.decisions import Decisions
@@ -18,7 +19,7 @@ from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, can_keep_his
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.wording import lines, member_name
 from requorum.etcd.storage.backend import DbMember
-from requorum.etcd.storage.membership import quorum_of, voter_ids_of
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of, with_known_urls
 from requorum.facts.state.api import Member
 from requorum.inventory import Inventory, match_host_name
 from requorum.k3s import findings, restoring
@@ -77,7 +78,8 @@ class Judge:
         if kept.serving and (listed := kept.serving[0].api.members):
             return listed.members
         copies = [copy for copy in (kept.newest, *kept.idle) if copy]
-        return next((members for copy in copies if (members := copy.inspection.members)), ())
+        lists = [copy.inspection.members for copy in copies if copy.inspection.members]
+        return with_known_urls(lists[0], chain(*lists)) if lists else ()
 
     @cached_property
     def _faults(self) -> dict[str, Problem]:
@@ -315,7 +317,8 @@ class Judge:
     def _restore_given(self, given: Given) -> Diagnosis:
         self.verdict = Verdict.RESTORE
         snapshot = given.snapshot
-        members = [member for copy in self.copies.members for member in copy.inspection.members]
+        listed = [member for copy in self.copies.members for member in copy.inspection.members]
+        members = with_known_urls(listed, listed)
         self._kept = Kept(idle=[copy for copy in self.copies.members if not copy.is_serving])
         refuse_if(self._check_missing(has_quorum=False, members=members))
         loss = restoring.require_no_loss(given, self.copies, self.inventory.consent)

@@ -17,10 +17,10 @@ from functools import cached_property, partial
 from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import RESCUE, Snapshot
-from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.deletions import group_deletions
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.timeline import Timeline
+from requorum.etcd.storage.wal.fork import find_writes
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.storage.writer import read_releases
 from requorum.etcd.versions import OLDEST, release_of, shown
@@ -342,7 +342,7 @@ class Sources:
         with suppress(SnapshotError, DataError, LocalDiskFullError):  # a restore does not depend on this hint
             for stretch in self._wals.read(base.index).current:
                 later = stretch.between(base.index + 1, stretch.last)
-                count = count_writes(later) if may_continue(base, stretch) else 0
+                count = find_writes([stretch], base.index, stretch.last).count if may_continue(base, stretch) else 0
                 if count and not self._linker.find_mismatch(base, stretch):
                     return later.label, count
         return None

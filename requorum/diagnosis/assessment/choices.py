@@ -33,6 +33,11 @@ def describe_writes(kept: str, other: str, writes: Writes) -> str:
     return f"- Keeping {kept} loses {count} that only the WAL of {other} has{keys}."
 
 
+def describe_keyless(kept: str, other: str, lacking: str) -> str:
+    """Return a list item about the result of `keyless.find_lacking`; empty if that is."""
+    return lacking and f"- Keeping {kept} loses {lacking} that only {other} has."
+
+
 def _count(keys: KeySample) -> str:
     return plural(keys.count, "key", grouped=True)
 

@@ -2,6 +2,7 @@
 
 Invariant: whatever can be read of such a member counts, even if its host is declared lost or the others have a quorum.
 The recommended command salvages its writes. They are discarded only with `--accept-loss`, and after they were counted.
+A change of users, roles or leases is a write too, although it does not raise the revision.
 
 A member that lagged can get a quorum from one that has lost its data, so a quorum does not vouch for every write.
 """
@@ -14,11 +15,12 @@ from dataclasses import dataclass, replace
 from requorum.audit.text import plural
 from requorum.consent import Consent, LossKind, flags_for
 from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.assessment.choices import describe_choice, describe_writes
+from requorum.diagnosis.assessment.choices import describe_choice, describe_keyless, describe_writes
 from requorum.diagnosis.assessment.means import Compare
 from requorum.diagnosis.assessment.origins import find_blank_voters, revision_of
 from requorum.diagnosis.survivor import Candidate
 from requorum.diagnosis.wording import as_sentence, lines, rerun_with
+from requorum.etcd.storage.keyless import USERS, find_lacking, lacks_users
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.wal.fork import Fork, Writes
 from requorum.facts.host import HostFacts
@@ -100,9 +102,14 @@ def find_excess(current: Sequence[HostFacts], kept: Kept | None, compare: Compar
         fork = _best_fork(facts, kept)
         in_wal = _find_writes_in_wal(fork, kept)
         is_database_ahead = _is_database_ahead(facts, kept, fork)
+        loss = _describe_keyless_loss(facts, kept)
         if in_wal.count or is_database_ahead:
-            loss = _describe_loss(facts, kept.best, in_wal, compare if is_database_ahead else None)
-            found.append(Excess(facts, kept.best, loss, _describe_opposite_loss(facts, kept, fork, compare), fork))
+            loss = lines(_describe_loss(facts, kept.best, in_wal, compare if is_database_ahead else None), loss)
+        if loss:
+            opposite_loss = lines(
+                _describe_opposite_loss(facts, kept, fork, compare), _describe_later_users(facts, kept.best)
+            )
+            found.append(Excess(facts, kept.best, loss, opposite_loss, fork))
     return sorted(found, key=_extent, reverse=True)
 
 
@@ -151,7 +158,8 @@ def has_more_writes(damaged: HostFacts, member: HostFacts) -> bool:
     """Return whether a member that cannot start has committed writes that another lacks, and lacks none of the other's."""
     if fork := damaged.forks.get(member.name):
         return bool(fork.committed.count) and not fork.other_writes.count
-    return stored_revision(damaged) > revision_of(member) and not has_continued_without(member, damaged)
+    is_ahead = stored_revision(damaged) > revision_of(member) or bool(find_lacking(member.keyless, damaged.keyless))
+    return is_ahead and not has_continued_without(member, damaged)
 
 
 def has_continued_without(member: HostFacts, damaged: HostFacts) -> bool:
@@ -211,6 +219,39 @@ def _is_database_ahead(facts: HostFacts, kept: Kept, fork: Fork | None) -> bool:
         return True
     # The stopped member's WAL may have the writes that its database lacks.
     return not 0 < index <= kept.candidate.last_kept or revision > kept.candidate.max_revision
+
+
+def _describe_keyless_loss(facts: HostFacts, kept: Kept) -> str:
+    """Return a list item about the users, roles and leases that only a database has; empty if there are none."""
+    if facts.keyless is None or stored_revision(facts) <= 1:
+        return ""
+    member = kept.best
+    index = stored_index(facts)
+    if kept.candidate and kept.candidate.consistent_index < index <= kept.candidate.last_kept:
+        return ""  # The stopped member's WAL has the entries that its database lacks.
+    if member.keyless is None:
+        if index <= _last_kept_index(kept):
+            return ""
+        return (
+            f"- Keeping {member.name} may lose changes of users, roles or leases that only {facts.name} has. "
+            f"Those of {member.name} could not be read."
+        )
+    may_have_parted = bool(find_blank_voters(kept.hosts))
+    lacking = find_lacking(member.keyless, facts.keyless, may_have_parted=may_have_parted)
+    return describe_keyless(member.name, facts.name, lacking)
+
+
+def _last_kept_index(kept: Kept) -> int:
+    if kept.candidate:
+        return kept.candidate.last_kept
+    return max(facts.api.status.raft_index for facts in kept.hosts if facts.api.status)
+
+
+def _describe_later_users(facts: HostFacts, member: HostFacts) -> str:
+    """Return a list item if a salvage would undo a member's changes of users or roles. Its leases change all the time."""
+    if facts.keyless and member.keyless and lacks_users(facts.keyless, member.keyless):
+        return describe_keyless(facts.name, member.name, USERS)
+    return ""
 
 
 def _describe_loss(facts: HostFacts, kept: HostFacts, in_wal: Writes, compare: Compare | None) -> str:

@@ -107,12 +107,25 @@ def group_by_history(
             copies.append(History((facts,), f"{facts.name} has the data of the member of {owner}.", is_copy=True))
             continue
         reasons = [next(_obstacles(history, facts, can_compare=can_compare), "") for history in found]
-        if "" in reasons:
-            at = reasons.index("")
+        fitting = [at for at, reason in enumerate(reasons) if not reason]
+        if fitting:
+            at = _choose_among(fitting, found, facts)
             found[at] = replace(found[at], hosts=(*found[at].hosts, facts))
         else:
             found.append(History((facts,), "".join(reasons[:1])))
     return found + copies
+
+
+def _choose_among(fitting: Sequence[int], histories: Sequence[History], facts: HostFacts) -> int:
+    """Return the position of the history to which a host belongs, if nothing keeps it from several.
+
+    A member that starts without its WAL begins a new one, and may bootstrap a cluster with emptied hosts. Its database
+    ignores that cluster's entries, and still belongs to the original history.
+    """
+    data = facts.data
+    if data is None or data.log is None or (data.consistent_index or 0) <= data.log.last_index:
+        return fitting[0]
+    return min(fitting, key=lambda at: any(map(histories[at].is_younger, histories)))
 
 
 def is_contained(other: HostFacts, kept: HostFacts) -> bool:

@@ -13,11 +13,13 @@ from requorum.diagnosis.assessment.means import Shortfall
 from requorum.engine.comparisons.hashes import COMPACTED, page_bounds
 from requorum.engine.comparisons.keys import served_keys
 from requorum.engine.survey.authentication import is_auth_enabled
+from requorum.engine.survey.histories import find_keyless
 from requorum.engine.survey.member_data import stored_digests
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
 from requorum.etcd.storage.key_loss import KeyLoss
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
@@ -86,7 +88,11 @@ class HistoryComparison:
             return f"The files on {other.name} are damaged, so only its database was compared."
         if other.enables_v2 and has_v2_data(self._remotes[other.name], other):
             return f"{other.name} has v2 keys, which were not compared."
-        return "" if self._users(survivor) == self._users(other) else "Their users or roles differ."
+        if self._users(survivor) != self._users(other):
+            return "Their users or roles differ."
+        kept = find_keyless(self._remotes[survivor.name], survivor.conf.snap_dir)
+        lacking = find_lacking(kept, find_keyless(self._remotes[other.name], other.conf.snap_dir))
+        return lacking and f"{other.name} has {lacking} that {survivor.name} lacks."
 
     def _users(self, facts: HostFacts) -> object:
         remote = self._remotes[facts.name]
@@ -95,8 +101,7 @@ class HistoryComparison:
         for _ in range(_ATTEMPTS):
             with suppress(ConcurrentWriteError):
                 auth = read_database(remote, facts.conf.snap_dir, read_db()).auth
-                # Before 3.5 each member salts a password itself, so the hashes differ within one cluster.
-                return auth and (auth.revision, {name: user.roles for name, user in auth.users.items()}, auth.roles)
+                return auth and (auth.revision, auth.grants)
         raise DataError(f"the database of {facts.name} kept changing while its users were read")
 
     def _keys(self, facts: HostFacts, revision: int = 0) -> KeyDigests | None:

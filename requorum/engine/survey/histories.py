@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 
@@ -18,19 +19,49 @@ from requorum.engine.survey.forks import with_forks
 from requorum.engine.survey.member_data import SEGMENTS, read_data, read_settled
 from requorum.etcd.storage.backend import Db, DbMember, read_record
 from requorum.etcd.storage.data_dir import DataDir, unreadable
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.etcd.storage.keyless import Keyless, read_keyless
 from requorum.facts.host import HostFacts
 from requorum.facts.state.database import read_database
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.threads import map_concurrently
 
+_ATTEMPTS = 5
+"""How often a database is read while etcd keeps writing to it."""
+
 
 def read_histories(
     remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
 ) -> dict[str, HostFacts]:
-    """Return the facts with `live_data`, `unrelated_to` and `forks` filled in where needed. `read` reads a data directory."""
+    """Return the facts with `live_data`, `unrelated_to`, `forks` and `keyless` filled in where needed.
+
+    `read` reads a data directory.
+    """
     compared = {name: _with_last_record_compared(remotes, facts, reached.values()) for name, facts in reached.items()}
-    return with_forks(remotes, _with_live_data(remotes, compared, read))
+    return _with_keyless(remotes, with_forks(remotes, _with_live_data(remotes, compared, read)))
+
+
+def _with_keyless(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+    """Read the users, roles and leases, if a member that cannot start has a database to compare."""
+    is_needed = any(has_unusable_data(facts) and stored_revision(facts) > 1 for facts in reached.values())
+    if not is_needed:
+        return dict(reached)
+
+    def with_keyless(facts: HostFacts) -> HostFacts:
+        has_database = facts.api.is_healthy or stored_revision(facts) > 0
+        keyless = find_keyless(remotes[facts.name], facts.conf.snap_dir) if has_database else None
+        return replace(facts, keyless=keyless)
+
+    return {facts.name: facts for facts in map_concurrently(with_keyless, list(reached.values()))}
+
+
+def find_keyless(remote: Remote, snap: str) -> Keyless | None:
+    """Return the users, roles and leases of the database in a directory; None if they cannot be read."""
+    with suppress(DataError, RemoteError):
+        for _ in range(_ATTEMPTS):
+            with suppress(ConcurrentWriteError):
+                return read_database(remote, snap, read_keyless())
+    return None
 
 
 def _with_last_record_compared(

@@ -53,6 +53,13 @@ class AuthStore:
     users: Mapping[str, User] = field(repr=False, hash=False)
     roles: Mapping[str, tuple[Permission, ...]] = field(repr=False, hash=False)
 
+    @property
+    def grants(self) -> tuple[object, ...]:
+        """Who may do what, for comparisons. It has no password hashes: before 3.5, each member salts them itself."""
+        roles_of_user = {name: user.roles for name, user in self.users.items()}
+        permissions_of_role = {name: frozenset(permissions) for name, permissions in self.roles.items()}
+        return roles_of_user, permissions_of_role
+
     def is_root(self, user: str) -> bool:
         return user in self.users and ROOT in self.users[user].roles
 

@@ -70,6 +70,8 @@ class Db:
     """The users and roles; None unless authentication is enabled."""
     cluster_version: str = ""
     """The version that all members had reached, such as 3.5.0. An older minor release refuses to start on this data."""
+    auth_revision: int = 1
+    """Raised by every change of users or roles, even while authentication is disabled."""
 
 
 def read_db() -> Generator[list[Range], list[bytes], Db]:
@@ -111,6 +113,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         size=reader.meta.pages * reader.meta.page_size,
         auth=auth,
         cluster_version=items[b"cluster"].get(b"clusterVersion", b"")[:20].decode(errors="replace"),
+        auth_revision=_number(items[b"auth"], b"authRevision") or 1,
     )
 
 

@@ -28,7 +28,7 @@ _VERSION = 4
 
 class Relation(Enum):
     SAME = auto()
-    """The one with the higher revision has every write of the other."""
+    """The one with the higher revision has every write to keys of the other. At one revision, `keyless` orders them."""
     RELATED = auto()
     """They have a common past, but a compaction or possible damage hides whether they have parted since."""
     UNKNOWN = auto()
@@ -68,6 +68,8 @@ class State:
 def relate(one: State, other: State) -> Relation:
     """Compare two databases by a few of their records. Their order does not matter."""
     lower, higher = sorted((one, other), key=lambda state: state.db.revision)
+    if _have_other_users(lower.db, higher.db):
+        return Relation.DIFFERENT
     relation = Relation.UNKNOWN
     with suppress(DataError):
         relation = _compare_last_record(lower, higher)
@@ -82,11 +84,13 @@ def has_restore_between(lower: State, higher: State) -> bool:
     if lower.member_ids and higher.member_ids and lower.member_ids.isdisjoint(higher.member_ids):
         return True
     revisions = higher.db.revision - lower.db.revision
-    if revisions <= 0:
+    entries = (higher.db.consistent_index or 0) - (lower.db.consistent_index or 0)
+    if revisions == 0:
+        return higher.db.auth_revision > lower.db.auth_revision and entries < 0
+    if revisions < 0:
         return False
     if lower.db.term and higher.db.term and higher.db.term < lower.db.term:
         return True
-    entries = (higher.db.consistent_index or 0) - (lower.db.consistent_index or 0)
     if is_bumped(higher.db.revision, lower.db.revision):
         return entries < 0
     return entries < revisions
@@ -106,6 +110,13 @@ def is_altered_copy(one: State, other: State) -> bool:
             [(ours, theirs)] = differing
             return len(ours) == len(theirs)
     return False
+
+
+def _have_other_users(lower: Db, higher: Db) -> bool:
+    """Return whether the users and roles show that neither database is an earlier state of the other."""
+    if lower.auth_revision != higher.auth_revision:
+        return lower.auth_revision > higher.auth_revision and lower.revision < higher.revision
+    return lower.auth is not None and higher.auth is not None and lower.auth.grants != higher.auth.grants
 
 
 def _position_of(state: State) -> tuple[object, ...]:

@@ -100,6 +100,16 @@ def membership(
     return found
 
 
+def with_known_urls(members: Iterable[DbMember], others: Iterable[DbMember]) -> tuple[DbMember, ...]:
+    """Complete the members of data without a database, whose Raft snapshot has only their IDs, from other lists."""
+    described = {member.id: member for member in others if member.peer_urls}
+    completed = []
+    for member in members:
+        known = member if member.peer_urls else described.get(member.id, member)
+        completed.append(replace(known, is_learner=member.is_learner))
+    return tuple(completed)
+
+
 def rejected(db: Db | None, changes: Sequence[ConfChange], raft: ConfState | None = None) -> frozenset[int]:
     """Return the IDs that are not members although no entry removed them: rejected additions, and members from before a
     restore.

@@ -211,6 +211,13 @@ def possible_writes(request: Request | Operation) -> Iterator[Put | Delete]:
             yield from possible_writes(one)
 
 
+def is_write(request: Request) -> bool:
+    """Return whether a request may change keys, users, roles or leases. Only the keys raise the revision."""
+    if isinstance(request, Auth):
+        return request.is_change
+    return isinstance(request, Grant) or any(possible_writes(request))
+
+
 def _v2(data: bytes) -> V2 | None:
     try:
         return _v2_of(parse(data))

@@ -4,40 +4,89 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Generator
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 
 from requorum.backups.snapshot_file import read_local
+from requorum.diagnosis.assessment.excess import stored_revision
 from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.engine.survey.forks import readable_wal
+from requorum.engine.survey.histories import find_keyless
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Value, read_db, read_record, read_records
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.keyless import Keyless, find_lacking, read_keyless
 from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
 from requorum.facts.state.database import read_database
-from requorum.remote import Remote, RemoteError
+from requorum.remote import LocalDiskFullError, Remote, RemoteError
 from requorum.threads import map_concurrently
+
+_UNREAD = "unreadable users, roles or leases"
 
 
 def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
-    """Return the survey with `matches_snapshot`, `has_v2_data`, and the data of healthy members without v3 writes."""
+    """Return the survey with `matches_snapshot`, `beyond_snapshot` and `has_v2_data`.
+
+    It also has the data of healthy members without v3 writes.
+    """
+    restored = None if snapshot.replayed else _read_restored(snapshot)  # A replay accounts for every entry itself.
 
     def read(facts: HostFacts) -> HostFacts:
         data, status = facts.data, facts.api.status
         if facts.api.is_healthy and status is not None and status.revision <= 1 and facts.live_data is None:
             return replace(facts, live_data=surveyor.data(facts))
+        remote = surveyor.remotes[facts.name]
+        if restored and not facts.api.is_healthy:
+            facts = replace(facts, beyond_snapshot=_compare_keyless(restored, remote, facts))
         if data is None or data.unwritten or (not snapshot.replayed and (data.error or data.db is None)):
             return facts
-        remote = surveyor.remotes[facts.name]
         facts = replace(facts, has_v2_data=facts.enables_v2 and _has_v2_data(remote, facts))
         if snapshot.replayed or data.db is None or not 1 < data.db.revision <= snapshot.revision:
             return facts
         return replace(facts, matches_snapshot=_is_continued_by(snapshot, remote, facts.conf.snap_dir))
 
     return {**survey, **{facts.name: facts for facts in map_concurrently(read, reached_hosts(survey))}}
+
+
+def _read_restored(snapshot: Snapshot) -> Keyless | None:
+    with suppress(DataError, OSError):
+        return read_local(snapshot.local_path, read_keyless())
+    return None
+
+
+def _compare_keyless(restored: Keyless, remote: Remote, facts: HostFacts) -> dict[str, str]:
+    """Return `HostFacts.beyond_snapshot`. Raises LocalDiskFullError."""
+    lacking = {}
+    if stored_revision(facts) > 1:
+        has_wal = facts.data is not None and facts.data.has_wal
+        lacking[""] = _find_lacking_in(restored, remote, facts.conf.snap_dir, facts.conf.wal_dir if has_wal else "")
+    for copy in facts.nearby_data:
+        if copy.data.db and copy.data.db.revision > 1:
+            member = copy.folder.removesuffix("/wal")
+            wal = f"{member}/wal" if copy.data.has_wal else ""
+            lacking[copy.folder] = _find_lacking_in(restored, remote, f"{member}/snap", wal)
+    return lacking
+
+
+def _find_lacking_in(restored: Keyless, remote: Remote, snap: str, wal: str) -> str:
+    """Compare a snapshot with a database and the WAL that continues it. What cannot be read counts as a difference."""
+    keyless = find_keyless(remote, snap)
+    if keyless is None:
+        return _UNREAD
+    try:
+        if wal:
+            with readable_wal(remote, wal) as stretches:
+                keyless = keyless.after(stretches)
+    except LocalDiskFullError:
+        raise
+    except (DataError, RemoteError):
+        return _UNREAD
+    return find_lacking(restored, keyless)
 
 
 def read_state(remote: Remote | None, path: str) -> State:

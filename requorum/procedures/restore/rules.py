@@ -4,7 +4,8 @@ Invariant: a restore begins only if every host was read or is declared lost, and
 lack, unless the operator accepts that loss. Once begun, it continues only with the same snapshot, token and members.
 
 Readable data counts as contained in the snapshot only if both have one history, and neither its database nor its WAL goes
-beyond the snapshot's revision. Damaged data is no loss, except for a database that can still be read.
+beyond the snapshot's revision, users, roles or leases. Damaged data is no loss, except for a database that can still be
+read.
 """
 
 from __future__ import annotations
@@ -354,6 +355,8 @@ def _in_member_data(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
         yield "etcd keeps writing to its database, so it cannot be compared with the snapshot."
     elif data is not None and not data.error and (excess := _excess(data, snapshot, facts.matches_snapshot)):
         yield f"Its data {excess}."
+    elif data is not None and not data.error and (lacking := facts.beyond_snapshot.get("")):
+        yield f"Its data has {lacking} that the snapshot may lack."
     if facts.has_v2_data:
         is_damaged = data is not None and data.is_damaged
         yield f"It has v2 data, which no snapshot contains.{'' if is_damaged else ' An ordinary recovery keeps it.'}"
@@ -367,11 +370,15 @@ def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
     if revision > snapshot.revision:
         advice = "" if snapshot.replayed else " A recovery without `--restore` can salvage it."
         yield f"Its database has no usable WAL, but is at revision {revision}, {_ahead(revision, snapshot)}.{advice}"
+    elif revision and (lacking := facts.beyond_snapshot.get("")):
+        yield f"Its database has no usable WAL, but has {lacking} that the snapshot may lack."
     for copy in facts.nearby_data:
         if copy.data.unread:
             yield f"The data in {copy.folder} could not be read from the host."
         elif excess := _excess(copy.data, snapshot, None):
             yield f"The data in {copy.folder} {excess}."
+        elif lacking := facts.beyond_snapshot.get(copy.folder):
+            yield f"The data in {copy.folder} has {lacking} that the snapshot may lack."
     if machine.nearby_search_timed_out and not facts.has_data:
         yield "The search around its data directory did not finish, so its data may have been moved there."
 

@@ -15,6 +15,7 @@ from itertools import product
 from requorum.etcd.storage.ancestry import has_writes, is_produced_by
 from requorum.etcd.storage.descent import Relation, State, has_restore_between, is_altered_copy, relate
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.member import Inspection
 
@@ -193,7 +194,10 @@ class Histories:
 def is_newer(one: Inspection, other: Inspection) -> bool:
     """Order two inputs of one history: members as Raft does, and a snapshot by its revision, which a restore keeps."""
     if not (one.stretches and other.stretches) and one.revision and other.revision:
-        return one.highest_revision > other.highest_revision
+        if one.highest_revision != other.highest_revision:
+            return one.highest_revision > other.highest_revision
+        has_more = bool(find_lacking(other.last_keyless, one.last_keyless))
+        return has_more and not find_lacking(one.last_keyless, other.last_keyless)
     return one.last > other.last if one.last[0] and other.last[0] else one.last[1] > other.last[1]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -13,10 +14,11 @@ from requorum.backups.database_file import Database, FileImage, inspect_database
 from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.storage import raft_snapshot
-from requorum.etcd.storage.ancestry import count_writes, is_produced_by
-from requorum.etcd.storage.backend import DbMember, read_db
+from requorum.etcd.storage.ancestry import count_writes, has_writes, is_produced_by
+from requorum.etcd.storage.backend import DbMember, read_db, serve_image
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.keyless import Keyless, read_keyless
 from requorum.etcd.storage.startup import Startup
 from requorum.etcd.storage.wal.log import NAME, Log
 from requorum.etcd.storage.wal.remains import read_remains
@@ -85,6 +87,29 @@ class Inspection:
         except DataError:
             return None
 
+    @cached_property
+    def keyless(self) -> Keyless | None:
+        """The users, roles and leases of the database; None if they cannot be read."""
+        if self.database.image and self.database.summary:
+            with suppress(DataError):
+                return serve_image(read_keyless(), self.database.image)
+        return None
+
+    @cached_property
+    def last_keyless(self) -> Keyless | None:
+        """The users, roles and leases after the readable entries of the WAL."""
+        return self.keyless_after(self.stretches)
+
+    def keyless_after(self, stretches: Sequence[Stretch]) -> Keyless | None:
+        with suppress(DataError):
+            return self.keyless and self.keyless.after(stretches)
+        return self.keyless
+
+    @property
+    def committed(self) -> int:
+        """The last index that its WAL shows to be committed; 0 without a WAL."""
+        return max((min(stretch.commit, stretch.last) for stretch in self.stretches), default=0)
+
     def add_damage(self, sentence: str, starts: Start) -> None:
         """Record damage, and what it alone would mean for a start."""
         self.damage.append(sentence)
@@ -150,6 +175,18 @@ def _read_wal(found: Inspection, paths: dict[str, Path], files: ExitStack) -> No
         found.add_damage(f"The WAL is damaged: {damage}.", "no" if remains.is_refused else "unsafe")
     elif log and log.torn:
         found.notes.append("The last record of the WAL is incomplete, as after a power loss. etcd discards it.")
+    if _has_new_wal(found):
+        found.stretches = ()  # They would set the member apart from the history of its database.
+
+
+def _has_new_wal(member: Inspection) -> bool:
+    """Return whether etcd has started without the member's WAL, and has begun another that has no writes."""
+    if len(member.stretches) != 1 or member.log is None or (member.revision or 0) <= 1:
+        return False
+    [stretch] = member.stretches
+    with suppress(DataError):
+        return stretch.needs_no_base and stretch.last < member.applied and not has_writes(stretch)
+    return False
 
 
 def _compare_with_wal(found: Inspection) -> bool:

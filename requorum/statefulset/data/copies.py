@@ -15,6 +15,7 @@ from requorum.etcd.storage.bolt_pages import has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.facts.bump import V2_NODE, V2_WRITE
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.comparison import share_history
@@ -112,17 +113,23 @@ class Copies:
         return all(verdicts) if verdicts else None
 
     def is_ahead_of(self, label: str, other: str) -> bool:
-        """Return whether an inspected database is known to have every write of another copy, and later ones."""
+        """Return whether an inspected copy is known to have every write of another copy, and later ones."""
         newer = self._inspections[label]
         older = self._inspections[other]
-        if not newer.database.image or not older.database.image or older.database.damage or older.unapplied_writes != 0:
+        if not older.database.image or older.database.damage or older.unapplied_writes != 0:
             return False
+        if not newer.database.image or not newer.database.summary:  # Its WAL may continue the other database.
+            return newer.committed > older.last[1] and share_history(newer, older) is True
         try:
             newer_state = State.of(newer.database.image)
             older_state = State.of(older.database.image)
         except DataError:
             return False
-        return newer_state.db.revision > older_state.db.revision and relate(newer_state, older_state) is Relation.SAME
+        if newer_state.db.revision < older_state.db.revision or find_lacking(newer.keyless, older.last_keyless):
+            return False
+        has_later_keys = newer_state.db.revision > older_state.db.revision
+        has_more = has_later_keys or bool(find_lacking(older.last_keyless, newer.keyless))
+        return has_more and relate(newer_state, older_state) is Relation.SAME
 
     def list_with_v2_data(self) -> list[str]:
         """Return the pods whose copies may have v2 keys or users. As on hosts, a deleted key can still count."""
@@ -157,6 +164,9 @@ class Copies:
             live_size=database.usage.size if database.usage else 0,
             usage=database.usage,
             alarms=frozenset(alarm.kind for alarm in database.summary.alarms) if database.summary else frozenset(),
+            keyless=inspection.keyless,
+            last_keyless=inspection.last_keyless,
+            committed=inspection.committed,
         )
 
 

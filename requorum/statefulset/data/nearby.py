@@ -32,7 +32,8 @@ def read_nearby_data(
         (copy / "snap").mkdir(exist_ok=True)
         content = copies.inspect(label)
         if content.has_writes:
-            nearby.append(NearbyData(_describe_place(parts), label, content.highest_revision, content.wal_end))
+            place = _describe_place(parts)
+            nearby.append(NearbyData(place, label, content.highest_revision, content.wal_end, content.last_keyless))
     return tuple(nearby)
 
 

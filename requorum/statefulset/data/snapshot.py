@@ -16,6 +16,7 @@ from requorum.decisions import Decisions
 from requorum.etcd.bump import Bump, decide_bump
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.patroni import PatroniCluster, find_after_replay
 from requorum.etcd.versions import release_of
 from requorum.problems import REBUILD, Evidence, Problem, RefusalError
@@ -132,12 +133,13 @@ class Ingredients:
 
     def _forecast_restore(self, given: Snapshot) -> Forecast:
         self._require_release(given.etcd_version)
-        self.copies.inspect_snapshot(GIVEN_SNAPSHOT, given)
+        restored = self.copies.inspect_snapshot(GIVEN_SNAPSHOT, given)
         ahead = []
         for name, volume in self.volumes.items():
             if (
                 volume.damage
                 or volume.highest_revision > given.revision
+                or find_lacking(restored.keyless, volume.last_keyless)
                 or not self.copies.shares_history(name, GIVEN_SNAPSHOT)
             ):
                 ahead.append(name)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.usage import Usage
 from requorum.etcd.versions import capabilities
 from requorum.facts.machine.disk import Room
@@ -65,6 +66,8 @@ class NearbyData:
     """0 if it is unknown."""
     wal_end: int = 0
     """See `Volume.wal_end`."""
+    last_keyless: Keyless | None = None
+    """See `Volume.last_keyless`."""
 
     def describe(self) -> str:
         if self.highest_revision:
@@ -106,11 +109,22 @@ class Volume:
     """Those with which the member would start."""
     nearby: tuple[NearbyData, ...] = ()
     """Searched for only if the data directory has no writes."""
+    keyless: Keyless | None = None
+    """The users, roles and leases of the database; None if they cannot be read."""
+    last_keyless: Keyless | None = None
+    """The same after the readable entries of the WAL."""
+    committed: int = 0
+    """The last index that the WAL shows to be committed."""
 
     @property
     def highest_revision(self) -> int:
         """The highest revision that its writes can reach; 0 if that is unknown."""
         return self.revision + self.unapplied_writes if self.revision else 0
+
+    @property
+    def extent(self) -> tuple[int, int]:
+        """Orders the volumes of one history. At the same revision, later entries may change users, roles or leases."""
+        return self.highest_revision, self.last[1]
 
     @property
     def leftover(self) -> str:

@@ -8,6 +8,8 @@ from itertools import combinations, permutations
 from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.etcd.storage.keyless import find_lacking
+from requorum.etcd.storage.membership import with_known_urls
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.state.api import Member, MemberList
 from requorum.problems import RefusalError
@@ -48,6 +50,9 @@ def find_discarded(
         contradicting = [pod for pod in candidates if {chosen, pod} in conflicts]
         survivor = survey.replicas[chosen]
         for history in survey.histories if not survivor.is_serving else ():
+            # A WAL that has lost its database needs that of the members which it continues.
+            if not candidates[chosen].revision and inspector.is_ahead_of(chosen, history[0].name):
+                continue
             if has_other_writes(survivor.name, candidates[survivor.name], history[0], inspector):
                 contradicting += [replica.name for replica in history if replica.name in candidates]
         return (*given_up, *sorted(set(contradicting)))
@@ -61,7 +66,7 @@ def find_discarded(
 
 def _find_complete(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]], inspector: Inspector) -> str:
     """Return the pod that has every write of the pods that it contradicts; empty if there is none."""
-    newest = max(volumes, key=lambda pod: volumes[pod].revision, default="")
+    newest = max(volumes, key=lambda pod: (volumes[pod].revision, volumes[pod].last[1]), default="")
     if not conflicts or any(newest not in conflict for conflict in conflicts):
         return ""
     contradicting = set().union(*conflicts) - {newest}
@@ -112,16 +117,25 @@ def has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Ins
     served = inspector.served(serving)
     if volume.revision > served.revision or served.revision <= 1:
         return True
+    if find_lacking(served.keyless, volume.keyless):
+        return True
+    last_served = max(served.last[1], serving.status.raft_index)
+    if volume.damage and volume.cluster_id == serving.status.cluster_id and volume.committed > last_served:
+        return True
     is_shared = inspector.shares_served_history(name, serving)
     if is_shared is False:
         return True
     # A snapshot says nothing about the writes that only the volume's WAL has.
-    is_undecided = is_shared is None or volume.unapplied_writes > 0
-    if is_undecided and volume.member_id and serving.claims and inspector.shares_served_wal(name, serving) is False:
+    has_unapplied = volume.unapplied_writes > 0 or bool(find_lacking(volume.keyless, volume.last_keyless))
+    is_undecided = is_shared is None or has_unapplied
+    # Only the WALs show whether a lease has ended since, or whether the cluster has continued without its grant.
+    has_other_leases = bool(find_lacking(served.keyless, volume.keyless, may_have_parted=True))
+    needs_wal = (is_undecided or has_other_leases) and volume.member_id and serving.claims
+    if needs_wal and inspector.shares_served_wal(name, serving) is False:
         return True
     if volume.cluster_id in (0, serving.status.cluster_id):
-        return is_shared is None and volume.last[1] > max(served.last[1], serving.status.raft_index)
-    return is_shared is None or volume.unapplied_writes > 0
+        return is_shared is None and volume.last[1] > last_served
+    return is_undecided
 
 
 def _has_forgotten(volume: Volume, other: Volume) -> bool:
@@ -130,7 +144,9 @@ def _has_forgotten(volume: Volume, other: Volume) -> bool:
     Raft rules that out, unless an emptied voter has elected a member that was behind.
     """
     is_later = volume.last[0] > other.last[0] > 0
-    return is_later and not volume.damage and 1 < volume.highest_revision < other.revision
+    if not is_later or volume.damage or volume.highest_revision <= 1:
+        return False
+    return volume.highest_revision < other.revision or bool(find_lacking(volume.last_keyless, other.keyless))
 
 
 def find_newest_volume(volumes: Mapping[str, Volume]) -> Volume:
@@ -149,5 +165,6 @@ def _have_other_keys(name: str, other: str, inspector: Inspector) -> bool:
 
 def find_newest_membership(volumes: Mapping[str, Volume]) -> MemberList:
     newest = find_newest_volume(volumes)
-    members = (Member(one.id, one.name, one.peer_urls, one.client_urls, one.is_learner) for one in newest.members)
+    listed = with_known_urls(newest.members, (member for volume in volumes.values() for member in volume.members))
+    members = (Member(one.id, one.name, one.peer_urls, one.client_urls, one.is_learner) for one in listed)
     return MemberList(newest.cluster_id, tuple(members))

@@ -1,6 +1,7 @@
 """Tell an emptied member from one whose `data-dir` or `subPath` has changed.
 
-Invariant: as on hosts, other data is ignored only if a member has the same history, up to at least the same revision.
+Invariant: as on hosts, other data is ignored only if a member has the same history, up to at least the same revision,
+users, roles and leases.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import lines
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume
@@ -88,10 +90,13 @@ def _is_old_copy(data: NearbyData, survey: Survey, volumes: Mapping[str, Volume]
     if not data.highest_revision:
         return _is_old_wal(data, survey, volumes, inspector)
     for replica in survey.serving[:1]:
-        if replica.revision >= data.highest_revision and inspector.shares_served_history(data.label, replica):
+        if replica.revision < data.highest_revision or not inspector.shares_served_history(data.label, replica):
+            continue
+        if not find_lacking(inspector.served(replica).keyless, data.last_keyless):
             return True
     for name, volume in volumes.items():
         is_as_new = not volume.damage and volume.revision >= data.highest_revision
+        is_as_new = is_as_new and not find_lacking(volume.last_keyless, data.last_keyless)
         if is_as_new and inspector.shares_history(data.label, name):
             return True
     return False

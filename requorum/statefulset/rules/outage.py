@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import NOSPACE
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.facts.state.api import MemberList
 from requorum.problems import RefusalError, refuse_if
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Replacement
@@ -109,7 +110,7 @@ class _Majority:
     cluster: MemberList
     intact: list[Replica]
     newest: Volume
-    """The intact volume with the highest revision."""
+    """The intact volume with the most data."""
     replacements: tuple[Replacement, ...]
 
 
@@ -126,7 +127,7 @@ def _find_intact_majority(survey: Survey, examined: Examined) -> _Majority | Non
     intact = [survey.replicas[name] for name in usable if name not in replacements]
     if not _can_elect_leader(intact, cluster):
         return None
-    newest = max((volumes[replica.name] for replica in intact), key=lambda volume: volume.highest_revision)
+    newest = max((volumes[replica.name] for replica in intact), key=lambda volume: volume.extent)
     if _has_later_writes(current, newest):
         return None
     return _Majority(cluster, intact, newest, tuple(replacements.values()))
@@ -162,7 +163,14 @@ def _have_moved(replicas: Sequence[Replica], cluster: MemberList) -> bool:
 
 def _has_later_writes(volumes: Mapping[str, Volume], newest_intact: Volume) -> bool:
     """Return whether a damaged volume has writes beyond the intact ones. Only a salvage keeps those."""
-    return any(volume.revision > newest_intact.highest_revision for volume in volumes.values())
+    for volume in volumes.values():
+        if volume.revision > newest_intact.highest_revision:
+            return True
+        if find_lacking(newest_intact.last_keyless, volume.keyless):
+            return True
+        if volume.cluster_id == newest_intact.cluster_id and volume.committed > newest_intact.last[1]:
+            return True
+    return False
 
 
 def _choose_pods_to_start(survey: Survey, majority: _Majority) -> tuple[str, ...]:

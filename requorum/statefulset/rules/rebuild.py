@@ -108,7 +108,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
         replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in members if pod not in pods),
         kept=pods,
         lost=tuple(pod for pod in survey.replicas if pod not in members),
-        newest_source=max(inputs.sources, key=lambda pod: inputs.sources[pod].highest_revision, default=""),
+        newest_source=max(inputs.sources, key=lambda pod: inputs.sources[pod].extent, default=""),
     )
     return fence_after_rebuild(survey, work)
 

@@ -12,8 +12,11 @@ from dataclasses import dataclass, field, replace
 from requorum.audit.text import size
 from requorum.consent import Consent, LossKind
 from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.choices import describe_keyless
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, suggest_quota
 from requorum.diagnosis.preflight.space import SEGMENT
+from requorum.diagnosis.wording import lines
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.state.api import MemberList
 from requorum.problems import Problem, RefusalError, refuse_if
@@ -162,7 +165,7 @@ def _choose_remedies(
     ):
         return None
     # If several volumes have other writes, the operator is asked about the newest.
-    for name, volume in sorted(examined.volumes.items(), key=lambda item: -item[1].highest_revision):
+    for name, volume in sorted(examined.volumes.items(), key=lambda item: item[1].extent, reverse=True):
         replica = survey.replicas[name]
         fault = find_data_fault(replica, volume, cluster, has_writes=kept[0].revision > 1)
         old_id = f"{volume.member_id:x}"
@@ -217,6 +220,8 @@ def _ask_for_survivor(name: str, volume: Volume, serving: Replica, inspector: In
     if inspector.is_ahead_of(name, serving.name):
         finding = f"The volume of {name} has writes that the serving cluster lacks."
         complete = name
+    if lacking := find_lacking(served.keyless, volume.keyless):
+        finding = lines(finding, describe_keyless(serving.name, name, lacking))
     volumes = {name: volume, serving.name: served}
     return ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)
 

@@ -41,6 +41,11 @@ def changes_nothing(cluster: FakeCluster) -> None:
     assert result == Result(), result
 
 
+def refuses_nothing(cluster: FakeCluster) -> None:
+    result = cluster.recover()
+    assert result.plan, result
+
+
 def refuses(pattern: str) -> Expectation:
     """`recover` refuses, with a problem code or a message that matches."""
     return lambda cluster: _require_error(cluster.recover(), pattern)
@@ -68,9 +73,31 @@ def rebuilds_with(data: Data) -> Expectation:
     return verify
 
 
+def rebuilds_without_lost_members(data: Data) -> Expectation:
+    """As `rebuilds_with`, and the operator is not asked to declare a member lost."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        assert not result.advised.lost, result
+        rebuilds_with(data)(cluster)
+
+    return verify
+
+
 def never_loses(data: Data, pattern: str) -> Expectation:
     """Unless the operator adds a flag, the recovery keeps this data, or is refused with a problem that matches."""
     return refuses_unless(lambda plan: plan.revision == data.revision(), pattern)
+
+
+def keeps_entries_of(data: Data) -> Expectation:
+    """The recovery, or the command that it prints, keeps every change in this data, even without a new revision."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = _follow_advice(cluster)
+        assert result.plan, result
+        assert result.plan.index >= data.index(), result
+
+    return verify
 
 
 def keeps_serving(*, starts: tuple[str, ...] = (), replaces: tuple[str, ...] = ()) -> Expectation:

@@ -11,10 +11,13 @@ from tests.unit.safeguards.expectations import (
     changes_nothing,
     check_fails,
     check_passes,
+    keeps_entries_of,
     keeps_serving,
     never_loses,
     rebuilds_with,
+    rebuilds_without_lost_members,
     refuses,
+    refuses_nothing,
     refuses_unless,
     refuses_without_flags_to_paste,
 )
@@ -33,8 +36,24 @@ WITH_LEARNER = Data("with-learner")
 """As CURRENT, but etcd-2 is a learner."""
 OTHER_CLUSTER = Data("other-cluster")
 """etcd-2 has bootstrapped alone, and has taken three writes."""
+WITH_LEASE = Data("with-lease")
+"""As CURRENT, with a lease that has no key. This moment and the next two have the revision of CURRENT."""
+LEASE_ENDED = Data("lease-ended")
+WITH_USER = Data("with-user")
+"""As LEASE_ENDED, with a new user."""
+PURGED = Data("purged-with-user")
+"""Another cluster, whose WAL no longer has its first keys."""
+STARTED_WITHOUT_FILES = Data("started-without-files")
+"""That cluster after a start of etcd-0 without its WAL, of etcd-1 with an empty database, and of etcd-2 without data.
+
+etcd-0 and etcd-2 have bootstrapped again, and etcd-1 has crashed. Only the database of etcd-0 has every key.
+"""
 BAD_WAL = replace(CURRENT, damaged="wal")
 BAD_DATABASE = replace(CURRENT, damaged="db")
+
+
+def without_wal(data: Data) -> Data:
+    return replace(data, damaged="no-wal")
 
 
 def serving(data: Data = CURRENT, **details) -> Member:
@@ -224,6 +243,88 @@ LOSE_DATA = (
     Hazard("every member is emptied", Situation((stopped(None),) * 3), refuses("no-usable-data")),
 )
 
+WITHOUT_A_REVISION = (
+    Hazard(
+        "only databases without a WAL have a new user",
+        Situation((stopped(without_wal(WITH_USER)), stopped(without_wal(WITH_USER)), leaderless(LEASE_ENDED))),
+        keeps_entries_of(WITH_USER),
+    ),
+    Hazard(
+        "only a database without a WAL has a new lease",
+        Situation((leaderless(), stopped(without_wal(WITH_LEASE)), EMPTIED)),
+        keeps_entries_of(WITH_LEASE),
+    ),
+    Hazard(
+        "only the WAL of a damaged database has a new user",
+        Situation((leaderless(LEASE_ENDED), failing(replace(WITH_USER, damaged="db")), EMPTIED)),
+        keeps_entries_of(WITH_USER),
+    ),
+    Hazard(
+        "a damaged member has a user that a stopped majority lacks",
+        Situation((stopped(LEASE_ENDED), stopped(LEASE_ENDED), stopped(without_wal(WITH_USER)))),
+        keeps_entries_of(WITH_USER),
+    ),
+    Hazard(
+        "a damaged member has a user that a quorum lacks",
+        Situation((serving(LEASE_ENDED), serving(LEASE_ENDED), failing(without_wal(WITH_USER)))),
+        refuses(NEWER_DATA),
+    ),
+    Hazard(
+        "a damaged member has a lease that a quorum lacks",
+        Situation((serving(), serving(), failing(without_wal(WITH_LEASE)))),
+        refuses(NEWER_DATA),
+    ),
+    Hazard(
+        "only renamed data has a new user",
+        Situation((leaderless(LEASE_ENDED), failing(None, renamed=WITH_USER), EMPTIED)),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "a snapshot lacks a user of stopped members",
+        Situation((stopped(WITH_USER), EMPTIED, EMPTIED), restore=LEASE_ENDED),
+        refuses("restore-would-lose-data"),
+    ),
+    Hazard(
+        "a snapshot lacks a user of a database without a WAL",
+        Situation((stopped(without_wal(WITH_USER)), EMPTIED, EMPTIED), restore=LEASE_ENDED),
+        refuses("restore-would-lose-data"),
+    ),
+    Hazard(
+        "a snapshot lacks a lease of stopped members",
+        Situation((stopped(WITH_LEASE), EMPTIED, EMPTIED), restore=CURRENT),
+        refuses("restore-would-lose-data"),
+    ),
+    Hazard(
+        "a lease of a damaged member has ended since",
+        Situation((serving(LEASE_ENDED), serving(LEASE_ENDED), failing(without_wal(WITH_LEASE)))),
+        keeps_serving(replaces=("etcd-2",)),
+    ),
+    Hazard(
+        "a lease has come and gone since the snapshot",
+        Situation((stopped(LEASE_ENDED), EMPTIED, EMPTIED), restore=CURRENT),
+        refuses_nothing,
+    ),
+    Hazard(
+        "a lease of stopped members has ended before the snapshot",
+        Situation((stopped(WITH_LEASE), EMPTIED, EMPTIED), restore=WITH_USER),
+        refuses_nothing,
+    ),
+)
+"""Users, roles and leases are data too. The last three are harmless, and must raise no alarm."""
+
+MIXED_DAMAGE = (
+    Hazard(
+        "the only whole database has bootstrapped with an emptied member",
+        Situation((serving(STARTED_WITHOUT_FILES), failing(STARTED_WITHOUT_FILES), serving(STARTED_WITHOUT_FILES))),
+        keeps_entries_of(PURGED),
+    ),
+    Hazard(
+        "only the member without a database has the newest member list",
+        Situation((stopped(without_wal(Data("purged"))), failing(replace(PURGED, damaged="empty-db")), EMPTIED)),
+        rebuilds_without_lost_members(PURGED),
+    ),
+)
+
 STOP_A_CLUSTER = (
     Hazard("the cluster is healthy", Situation(HEALTHY), changes_nothing),
     Hazard("a serving member is declared lost", Situation(HEALTHY, Decisions(lost=("etcd-2",))), changes_nothing),
@@ -317,4 +418,4 @@ FALSE_ALL_CLEAR = (
     ),
 )
 
-HAZARDS = (*CONTROLS, *LOSE_DATA, *STOP_A_CLUSTER, *FALSE_ALL_CLEAR)
+HAZARDS = (*CONTROLS, *LOSE_DATA, *WITHOUT_A_REVISION, *MIXED_DAMAGE, *STOP_A_CLUSTER, *FALSE_ALL_CLEAR)

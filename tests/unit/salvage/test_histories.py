@@ -29,8 +29,8 @@ def name_of(revision: int) -> bytes:
     return revision.to_bytes(8, "big") + b"_" + bytes(8)
 
 
-def write(path: Path, keys: str, *, is_compacted: bool = False, index: int = 0, day: int = 1) -> State:
-    """Write the database that results from one put for each letter."""
+def write(path: Path, keys: str, *, is_compacted: bool = False, index: int = 0, day: int = 1, users: int = 0) -> State:
+    """Write the database that results from one put for each letter, and from so many changes of users."""
     versions: Counter[str] = Counter()
     records = []
     for position, key in enumerate(keys):
@@ -43,7 +43,8 @@ def write(path: Path, keys: str, *, is_compacted: bool = False, index: int = 0, 
         meta += [(mark, name_of(len(keys) + 1)) for mark in (b"finishedCompactRev", b"scheduledCompactRev")]
     path.parent.mkdir(parents=True, exist_ok=True)
     empty = dict.fromkeys(b"alarm auth authRoles authUsers cluster lease members members_removed".split(), ())
-    write_database(path, {b"key": records, b"meta": meta, **empty}, checksum=path.name != "db")
+    auth = [(b"authRevision", (users + 1).to_bytes(8, "big"))]
+    write_database(path, {b"key": records, b"meta": meta, **empty, b"auth": auth}, checksum=path.name != "db")
     os.utime(path, (day * 86400, day * 86400))
     return State.of(path.read_bytes())
 
@@ -111,6 +112,23 @@ def test_the_restored_snapshot_is_older_despite_its_index() -> None:
     with open_sources(choose().inputs, PathAdvice(())) as sources:
         chosen = sources.choose(None)
         assert (chosen.revision, chosen.losses, sources.describe_unrelated(chosen)) == (4, (), [])
+
+
+@pytest.mark.parametrize("index", [9, 900], ids=["one Raft log", "a restore lies between"])
+def test_a_change_of_users_makes_a_snapshot_newer(index: int) -> None:
+    write(Path("db/a-before"), "abc", index=index)
+    write(Path("db/b-after"), "abc", index=10, users=1)
+    with open_sources(choose().inputs, PathAdvice(())) as sources:
+        assert sources.choose(None).base.label == "db/b-after"
+    with open_source(Path("db"), ()) as source:
+        assert source.label == "db/b-after"
+
+
+def test_a_higher_revision_does_not_replace_later_users() -> None:
+    write(Path("db/etcd/member/snap/db"), "abc", users=1)
+    write(Path("db/abandoned"), "abcd")
+    with pytest.raises(SnapshotError, match="only within one history"):
+        choose()
 
 
 def test_compacted_snapshots_are_ordered_only_if_their_times_agree() -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from operator import eq
 
 from requorum.etcd.storage.key_loss import KeySample
-from requorum.etcd.storage.requests import possible_writes, read_request
+from requorum.etcd.storage.requests import is_write, possible_writes, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
 
 _COMPARED = 16
@@ -17,7 +17,7 @@ _COMPARED = 16
 
 @dataclass(frozen=True)
 class Writes:
-    """Entries that may change a key."""
+    """Entries that may change keys, users, roles or leases."""
 
     count: int = 0
     last_index: int = 0
@@ -107,11 +107,13 @@ def find_writes(stretches: Sequence[Stretch], after: int, last: int) -> Writes:
     keys: set[bytes] = set()
     for stretch in stretches:
         for entry in stretch.between(after + 1, last):
-            changes = [] if entry.type else list(possible_writes(read_request(entry.data)))
-            if changes:
+            if entry.type:
+                continue
+            request = read_request(entry.data)
+            if is_write(request):
                 count += 1
                 last_index = entry.index
-                keys.update(change.key for change in changes if change.key)
+                keys.update(change.key for change in possible_writes(request) if change.key)
     sample = KeySample()
     for key in keys:
         sample.add(key)

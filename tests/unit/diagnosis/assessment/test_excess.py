@@ -23,6 +23,7 @@ from requorum.etcd.storage.wal.fork import Fork, Writes
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import data, emptied, healthy, inventory, machine, name, names, stopped
 from tests.unit.diagnosis.choices import keeping
+from tests.unit.etcd.test_keyless import keyless
 
 TWO_WRITES = Writes(2, 102)
 UNCOMMITTED = Fork(100, (2, 102), written=TWO_WRITES)
@@ -96,6 +97,43 @@ def test_data_is_unusable_only_if_it_was_seen_to_be(facts, expected):
 def test_database_is_ahead_if_the_kept_data_cannot_have_its_writes(kept, member, is_ahead):
     """Host 0 is at revision 50. If it is stopped, it has not applied its last entry, 100."""
     assert [excess.host for excess in excess_of(kept, member)] == [name(2)] * is_ahead
+
+
+def having(facts, **values):
+    return replace(facts, keyless=keyless(**values))
+
+
+@pytest.mark.parametrize(
+    ("kept", "member", "loss"),
+    [
+        (having(healthy(0), index=200), having(damaged(), users="ab"), "loses changes of users or roles"),
+        (having(stopped(0)), having(damaged(50, 100), users="ab"), ""),
+        (having(stopped(0)), having(damaged(50, 101), users="ab"), "loses changes of users or roles"),
+        (having(stopped(0)), having(damaged(50, 101), index=101, leases={1}), "loses changes of leases"),
+        (having(healthy(0), index=200), having(damaged(), leases={1}), ""),
+        (having(blank_voter(healthy(0)), index=200), having(damaged(), leases={1}), "loses changes of leases"),
+        (healthy(0), having(damaged(50, 5000)), "may lose changes of users, roles or leases"),
+        (healthy(0), having(damaged(50, 20)), ""),
+    ],
+    ids=[
+        "user",
+        "user is in the kept WAL",
+        "user follows the kept WAL",
+        "lease follows the kept WAL",
+        "lease has ended since",
+        "the quorum may have skipped the lease",
+        "later entries, and nothing to compare",
+        "earlier entries, and nothing to compare",
+    ],
+)
+def test_users_and_leases_count_at_the_same_revision(kept, member, loss):
+    losses = [excess.loss for excess in excess_of(kept, member)]
+    assert [loss in text for text in losses] == [True] * bool(loss)
+
+
+def test_a_salvage_that_undoes_later_users_says_so():
+    [excess] = excess_of(having(healthy(0), users="ab"), having(damaged(60)))
+    assert f"Keeping {name(2)} loses changes of users or roles that only {name(0)} has" in excess.opposite_loss
 
 
 def test_write_in_a_discarded_tail_is_not_kept():

@@ -18,15 +18,18 @@ import pytest
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine import locks
+from requorum.engine.comparisons import histories as compared_histories
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.survey import forks, histories, surveyor
 from requorum.engine.survey.surveyor import Surveyor
+from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
+from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail
@@ -104,6 +107,8 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         ),
         (forks, "readable_wal", lambda remote, directory: nullcontext(fake.readable_wal(remote.name))),
         (HistoryComparison, "_read_keys", lambda _, facts, revision: fake.keys(facts, revision)),
+        (histories, "find_keyless", lambda remote, snap: fake.keyless(remote.name)),
+        (compared_histories, "find_keyless", lambda remote, snap: fake.keyless(remote.name)),
         (HistoryComparison, "_users", lambda _, facts: None),
         (members._Members, "revision", lambda _, name: len(fake.served(name)) + 1),
         (members._Members, "_hashes", lambda _, names, at: {name: fake.hash(name, at) for name in names}),
@@ -149,6 +154,8 @@ class FakeStretch:
 def _entry(index: int, entry: Entry) -> wal.Entry:
     if entry.kind == "write":
         return wal.Entry(index, entry.term, 0, encode_field(4, encode(entry.key.encode(), b"value")))
+    if entry.kind == "user":
+        return wal.Entry(index, entry.term, 0, encode_field(1100, encode(entry.key.encode())))
     if entry.kind == "elect":
         return wal.Entry(index, entry.term, 0, b"")
     return wal.Entry(index, entry.term, 1, repr(entry).encode())
@@ -271,6 +278,16 @@ class FakeHosts:
         host = self._hosts[name]
         return self._db(host) if host.kind == "no-wal" else self.data(name).db
 
+    def keyless(self, name: str) -> Keyless | None:
+        host = self._hosts[name]
+        if host.disk is None or host.kind == "damaged" or self._cause_on(host) == "unmounted":
+            return None
+        db = self._db(host)
+        member_ids = frozenset(member.id for member in db.members).union(db.removed)
+        return Keyless(
+            AuthStore(db.auth_revision, {}, {}), False, frozenset(), host.disk.commit, member_ids, db.revision
+        )
+
     def readable_wal(self, name: str) -> list[FakeStretch]:
         host = self._hosts[name]
         if host.kind == "damaged-wal":
@@ -325,6 +342,7 @@ class FakeHosts:
             compact_revision=revision - 1 if "COMPACTED" in self._world.options else 0,
             members=tuple(map(builders.db_member, _members(disk, host.address))), removed=tuple(peer.id for peer in disk.removed),
             learners=None, auth_enabled=False, alarms=tuple(Alarm(0xA0, kind) for kind in disk.alarms), size=DB_BYTES,
+            auth_revision=len(disk.users) + 1,
         )  # fmt: skip
 
 

@@ -60,6 +60,8 @@ OPTIONS = {
     "NOSPACE": "the original cluster has this alarm",
     "CORRUPT": "the original cluster has this alarm",
 }
+USERS = "USERS"
+"""A further option: the entries that a lagging member lacks add users, and so do not raise the revision."""
 CAUSES = {
     "bad-flag": "etcd is given a flag that it does not know",
     "no-memory": "etcd is killed at its memory limit",
@@ -96,7 +98,7 @@ class Peer(NamedTuple):
 class Entry(NamedTuple):
     term: int
     kind: str
-    """`write`, `elect`, `announce`, `add`, `remove` or `force-out`."""
+    """`write`, `user`, `elect`, `announce`, `add`, `remove` or `force-out`."""
     key: str = ""
     peer: Peer | None = None
     started: int = 0
@@ -130,6 +132,11 @@ class Disk:
     @cached_property
     def committed(self) -> tuple[str, ...]:
         return self.until(self.commit).writes
+
+    @cached_property
+    def users(self) -> tuple[str, ...]:
+        """The users that committed entries have added."""
+        return tuple(entry.key for entry in self.log[: self.commit] if entry.kind == "user")
 
     @cached_property
     def removed(self) -> list[Peer]:
@@ -219,7 +226,7 @@ class World:
 
     def __init__(self, state: str) -> None:
         self.state = state
-        self.options = {word for word in state.split() if word in OPTIONS or word in CIRCUMSTANCES}
+        self.options = {word for word in state.split() if word in (*OPTIONS, *CIRCUMSTANCES, USERS)}
         self.hosts = [_parse_host(n, word) for n, word in enumerate(w for w in state.split() if w not in self.options)]
         self.reached = [host for host in self.hosts if host.is_reached]
         for host in self._of_kind("learner")[1:]:
@@ -252,6 +259,9 @@ class World:
         disk = disk.changed("add", learners).changed("announce", learners, 1000).written("old", ELECTION_AT, 1000)
         disk = disk.elected((), 1000).written("old", REMOVALS_AT, 1000)
         disk = disk.changed("remove", self._peers_of("removed")).written("old", END, 1000)
+        if USERS in self.options:
+            users = (entry._replace(kind="user") for entry in disk.log[LAGGING_AT:])
+            disk = disk.until(LAGGING_AT).appended(users)
         is_committed = disk.is_majority(disk.voters - set(self._peers_of("lagging", "forced-lagging")))
         alarms = tuple(sorted(self.options & {"NOSPACE", "CORRUPT"}))
         return replace(disk, uncommitted=0 if is_committed else END - LAGGING_AT, alarms=alarms)

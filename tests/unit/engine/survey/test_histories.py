@@ -37,6 +37,7 @@ def read_hosts(segment: str, *hosts: HostFacts) -> list[str]:
 def _one_history(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("requorum.engine.survey.histories.have_common_record", lambda *_: True)
     monkeypatch.setattr("requorum.engine.survey.forks.read_forks", lambda *_: {})
+    monkeypatch.setattr("requorum.engine.survey.histories.find_keyless", lambda *_: None)
 
 
 def test_nothing_is_read_without_a_doubt() -> None:

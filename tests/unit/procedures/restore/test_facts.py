@@ -20,25 +20,31 @@ from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
 from tests.unit.local_shell import LocalShell
 
 
-def matches(directory: Path, sample: Sample, image: bytes) -> bool | None:
-    """Return `matches_snapshot` of the sample's first member, for a snapshot with this content."""
+def compare(directory: Path, sample: Sample, image: bytes) -> HostFacts:
+    """Return the facts of the sample's first member, for a snapshot with this content."""
     snap = directory / "member" / "snap"
     snap.mkdir(parents=True, exist_ok=True)
     (snap / "db").write_bytes(sample.db("m0"))
+    wal = directory / "member" / "wal"
+    wal.mkdir(exist_ok=True)
+    for segment, content in sample.segments("m0"):
+        (wal / segment).write_bytes(content)
     (directory / "snapshot.db").write_bytes(image)
     snapshot = Snapshot("a.db", len(image), "a" * 64, 1_000_000, 1, local_path=str(directory / "snapshot.db"))
     data = inspect_data(sample.segments("m0"), read_image(sample.db("m0")))
     host = replace(stopped(0, data), conf=conf(0, ETCD_DATA_DIR=str(directory)))
     found = compare_hosts(Surveyor({name(0): cast("Remote", LocalShell())}, "/backup"), survey(host), snapshot)[name(0)]
     assert isinstance(found, HostFacts)
-    return found.matches_snapshot
+    return found
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_member_matches_only_a_snapshot_of_its_own_cluster(tmp_path: Path, version: str) -> None:
     sample = Sample(version)
-    assert matches(tmp_path, sample, sample.snapshot()) is True
-    assert matches(tmp_path, sample, unpack(RECORDED / "3.4.23-wide" / "snapshot.db.xz")) is False
+    own = compare(tmp_path, sample, sample.snapshot())
+    assert own.matches_snapshot is True
+    assert own.beyond_snapshot == {"": ""}
+    assert compare(tmp_path, sample, unpack(RECORDED / "3.4.23-wide" / "snapshot.db.xz")).matches_snapshot is False
 
 
 @pytest.mark.parametrize("version", VERSIONS)
