@@ -34,6 +34,7 @@ FAULTS = ("stopped", "emptied", "bootstrapped", "off", *DAMAGE)
 """With the prefix `lagging-`, a member also lacks the last change."""
 QUORUMS = ("lagging-serving", "serving-bootstrapped")
 """What two members can have while the third is down."""
+WITHOUT_DATABASE = ("db", "empty-db")
 DEPLOYMENTS = ("service", "statefulset", "k3s")
 """All runtimes on hosts share their diagnosis."""
 
@@ -55,7 +56,8 @@ def draw_states() -> list[str]:
             faults[1:] = [rng.choice(QUORUMS)] * 2
             rng.shuffle(faults)
         state = " ".join([rng.choice(list(LAST_CHANGES)), *faults])
-        if find_index_to_keep(build(state)):
+        can_start = state.startswith("early") and "empty-db" in state  # etcd then replays the whole WAL by itself.
+        if not can_start and find_index_to_keep(build(state)):
             states.append(state)
     return states
 
@@ -88,9 +90,15 @@ def find_index_to_keep(situation: Situation) -> int:
     """Return the last entry that the files can give back: a whole WAL continues any database. It is 0 if there is no data."""
     reached = [member for member in situation.members if member.state is not State.UNREACHABLE]
     all_data = [member.data for member in reached if member.data not in (None, UNWRITTEN)]
-    if all(data.moment.startswith("purged") and data.damaged in ("db", "empty-db") for data in all_data):
+    if all(data.moment.startswith("purged") and data.damaged in WITHOUT_DATABASE for data in all_data):
         return 0
-    return max(data.index() for data in all_data)
+    # The WAL does not mark its last entry as committed. An intact majority that lacks it shows that it never was.
+    has_majority = sum(not data.damaged for data in all_data) > 1
+    indexes = []
+    for data in all_data:
+        is_unconfirmed = has_majority and data.damaged in WITHOUT_DATABASE
+        indexes.append(data.index() - is_unconfirmed)
+    return max(indexes)
 
 
 def find_violations(operator: Operator, index: int) -> Iterator[str]:
