@@ -40,6 +40,7 @@ def test_learn_settings(host: Host, cluster: Cluster) -> None:
     """The cluster already accepts writes, and the other emptied hosts stay stopped.
 
     The guard reads the arguments, variables, user and directory of etcd's process, and kills it before it can serve.
+    As in every start of a launcher, the other members' client ports cannot be reached meanwhile.
     If the host cannot join, this step is skipped, and the recovery goes on without it.
     """
     trial = api.TrialStart(cluster.run, host.name)

@@ -1,8 +1,9 @@
 """Guard a host that cannot be fenced, and let its launcher start etcd once.
 
-Invariant: the start command runs only while the guard does. The guard is a process on the host that kills every etcd
-within milliseconds of its start, whereas even a cluster of one waits for a Raft tick before it elects itself. Like a
-fence, it outlasts an interrupted run, but a reboot ends it.
+Invariant: the start command runs only while the guard does. The guard is a process on the host that kills this cluster's
+etcd within milliseconds of its start, whereas even a cluster of one waits for a Raft tick before it elects itself. It
+recognizes that etcd by a peer URL in its settings, and leaves any other alone. Like a fence, it outlasts an interrupted
+run, but a reboot ends it.
 """
 
 from __future__ import annotations
@@ -14,21 +15,28 @@ from requorum.bundle import shell_script
 from requorum.changes.base import ScriptChange, quote
 from requorum.etcd.config.observed import START_OUTPUT
 from requorum.facts import marker
+from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.without_member import GUARD
 from requorum.remote import lock
 from requorum.remote.script import UNLISTED
 
+LAUNCH = (
+    f"{UNLISTED}{IS_RUNNING}{lock.IS_RUNNING}"
+    + shell_script("runtimes/data_only/launcher.sh")
+    + shell_script("runtimes/data_only/barrier.sh")
+)
+"""Shell: the functions that run a launcher's commands. Each start in them is behind the barrier."""
+
 
 def _functions() -> str:
-    scripts = shell_script("runtimes/data_only/launcher.sh") + shell_script("changes/guard.sh")
     variables = f"guard={GUARD} lock={lock.PATH} marker={marker.PATH} etcd_launcher=commands"
-    return f"{UNLISTED}{lock.IS_RUNNING}{variables}\n{scripts}"
+    return f"{LAUNCH}{variables}\n{shell_script('changes/guard.sh')}"
 
 
 @dataclass(frozen=True)
 class StartGuard(ScriptChange):
     def describe(self) -> str:
-        return "start a guard that kills any etcd on this host, until the host is fenced or reboots"
+        return "start a guard that kills this cluster's etcd on this host, until the host is fenced or reboots"
 
     def test(self) -> str:
         return f"{_functions()}is_guarded"

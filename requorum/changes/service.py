@@ -32,9 +32,10 @@ DROP_INS = "/run/systemd/system"
 """The directory for drop-ins that a reboot removes."""
 
 CLOSE_STALLED = r"""
-close_stalled() {  # closes each etcd connection with a retransmission that is still unacknowledged
+close_stalled() {  # closes each of the member's connections with a retransmission that is still unacknowledged
   local state received sent from to rest
   while read -r state received sent from to rest; do
+    [[ $rest =~ '"etcd",'(pid=)?([0-9]+) ]] && is_own_etcd "/proc/${BASH_REMATCH[2]}" || continue
     case $rest in
       *'"etcd"'*'timer:(on,'*',0)'*)
         # A new dial to a peer that has stalled before would cost another second.
@@ -47,10 +48,10 @@ close_stalled() {  # closes each etcd connection with a retransmission that is s
         ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] &&
           echo "closed stalled connection: $from $to";;
     esac
-  done < <(ss -tnpo 2>/dev/null)
+  done < <(ss -tnpo 2>/dev/null | grep -F 'timer:(on,')
 }
 """
-"""Shell: needs ss and Linux 4.5 or later with INET_DIAG_DESTROY. Otherwise it does nothing, and etcd gets killed."""
+"""Shell: needs `is_own_etcd`. Without ss, or Linux 4.5 with INET_DIAG_DESTROY, it does nothing, and etcd gets killed."""
 
 
 SERVES = """

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.bundle import shell_script
 from requorum.changes.base import ScriptChange, quote
+from requorum.changes.guard import LAUNCH
 from requorum.facts.machine.process import IS_RUNNING
-from requorum.remote.script import UNLISTED
+from requorum.facts.without_member import GUARD
 
 
 @dataclass(frozen=True)
 class RunStopCommand(ScriptChange):
-    """Run a stop command, and wait until no etcd is running.
+    """Run a stop command, and wait until no etcd is running that may be the member.
 
     It runs even if etcd is down, because the launcher may be about to start it again. Its exit code is ignored, because
     many such commands fail if there is nothing to stop.
@@ -27,8 +27,8 @@ class RunStopCommand(ScriptChange):
         return f'{IS_RUNNING}[ -n "${{has_run-}}" ] && ! etcd_lives'
 
     def act(self) -> str:
-        return f"""{UNLISTED}{shell_script("runtimes/data_only/launcher.sh")}
+        return f"""{LAUNCH}
 found() {{ echo "etcd is still running after this stop command:" {quote(self.command)}; }}
-detach {quote(self.command)} timeout -k 1 20 > /dev/null 2>&1
-wait $!
+run_stop_command {quote(self.command)}
+rm -f {GUARD}/unasked  # What the guard has killed so far may have been this launcher's.
 has_run=yes"""

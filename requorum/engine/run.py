@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass, field, fields, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -30,6 +31,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor, as_unreachable
+from requorum.facts import cluster_addresses
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
@@ -83,6 +85,7 @@ class Run(BaseRun):
         members = {name: self.remotes[name] for name in self.inventory.host_names}
         for remote in members.values():
             remote.etcd_login = EtcdLogin(self.inventory.etcd.auth)
+            remote.cluster_variables = partial(self._list_cluster_variables, remote.name)
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
         backup = str(self.inventory.backup.directory)
         hints = {host.name: Hints.of(host) for host in self.inventory.etcd.hosts}
@@ -93,6 +96,9 @@ class Run(BaseRun):
         self.has_all_locks = False
         self.resources = ByType()
         self._origin = self
+
+    def _list_cluster_variables(self, name: str) -> dict[str, str]:
+        return cluster_addresses.variables(self.survey, name, self.inventory.host(name).address)
 
     def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs: the fields. It opens its own connections, journal and lock."""

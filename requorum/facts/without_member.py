@@ -10,7 +10,7 @@ from requorum.facts.host import UnreachableHost
 NO_MEMBER = "responds over SSH, but Requorum cannot identify an etcd member on it"
 """What to say of such a host, as a predicate. It is never called unreachable."""
 GUARD = "/run/requorum-guard"
-"""The directory of the process that keeps etcd from running on an emptied host."""
+"""The directory of the process that keeps the member from running on an emptied host."""
 EMPTIED = "has no etcd data, and its settings are unknown"
 
 
@@ -22,6 +22,8 @@ class HostWithoutMember(UnreachableHost):
     """The command that stops its launcher; empty if none is known."""
     companions: tuple[str, ...] = ()
     """See `HostFacts.companions`."""
+    neighbours: tuple[str, ...] = ()
+    """The units that run another application's etcd."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -122,7 +122,7 @@ def without_member(run: Run) -> Iterator[Item]:
     yield from about(
         emptied,
         "Guard",
-        f"Such a host {EMPTIED}. Requorum will run its stop command, and kill any etcd that starts there. "
+        f"Such a host {EMPTIED}. Requorum will run its stop command, and kill this cluster's etcd if it starts there. "
         "An abort ends that guard, but does not start the launcher.",
     )
     yield from about(

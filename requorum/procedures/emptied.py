@@ -11,6 +11,7 @@ from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.launcher_scripts.checks import check_launcher_scripts
 from requorum.engine.run import Run
 from requorum.facts.clients import client_roles
+from requorum.facts.cluster_addresses import fits_cluster
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.without_member import EmptiedHost
 from requorum.operations import fence, image_tools
@@ -38,9 +39,19 @@ class TrialStart:
             self.obstacles.append(error.removeprefix("exit 1: "))
         elif self._run.changes:
             try:
-                self._facts = read_learned(self._run, host.name)
+                self._adopt(read_learned(self._run, host.name))
             except RemoteError as failure:
                 self.obstacles.append(failure.found)
+
+    def _adopt(self, facts: HostFacts) -> None:
+        """Take an etcd for the member only if it fits. Its data directory is about to be fenced."""
+        if fits_cluster(facts.conf.peer_urls, self._run.reached.values()):
+            self._facts = facts
+        else:
+            self.obstacles.append(
+                f"The start command has started an etcd with the peer URL {', '.join(facts.conf.peer_urls)}. "
+                "No member of this cluster has that port, so it may belong to another application."
+            )
 
     def fence(self, executor: Executor) -> None:
         """Save the settings, replace the guard by a fence, and find out whether the host can join."""
@@ -64,7 +75,8 @@ class TrialStart:
 
     def _find_obstacles(self, facts: HostFacts) -> list[str]:
         """Return what was not part of the confirmation, or would have kept any other host from joining."""
-        if doubt := search_data(self._run.remotes[facts.name], facts.conf.data_dir, facts.conf.wal_dir).doubt:
+        remote = self._run.remotes[facts.name]
+        if doubt := search_data(remote, facts.conf.data_dir, facts.conf.wal_dir, facts.machine.neighbour_data).doubt:
             return [doubt]
         if self._run.approved_plan:
             return ["The approved plan does not have its join."]

@@ -125,6 +125,8 @@ class Remote:
         self.name = host.name
         self.variables: Mapping[str, str] = {}
         """Exported to every script. They are visible in the host's process list, so they must contain no secret."""
+        self.cluster_variables: Callable[[], Mapping[str, str]] = dict
+        """Returns further variables, which depend on the other hosts and change during a run."""
         self.etcd_login = EtcdLogin()
         """The credentials for etcd, which scripts get without showing the password."""
         self._connect_seconds = connect_seconds
@@ -530,7 +532,7 @@ class Remote:
         """Return a call's command line, its standard input, and how long to wait for its result."""
         script, data = self.etcd_login.attach(call.script, call.stdin)
         command, stdin = wire.wrap(
-            wire.exports({**self.variables, **self.etcd_login.variables}) + script,
+            wire.exports({**self.cluster_variables(), **self.variables, **self.etcd_login.variables}) + script,
             mark=call.mark,
             seconds=call.seconds,
             sudo=sudo.is_used,

@@ -22,7 +22,7 @@ from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pod_files import survey_certificates
 from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.data.snapshot import choose_bump
-from requorum.statefulset.data.start_script import check_start_script
+from requorum.statefulset.data.start_script import check_join_script, check_start_script
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
@@ -123,6 +123,8 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
         diagnosis = diagnosis.refused(check_clocks(inspector.clocks(work.final_members)))
     for name in work.start:
         diagnosis = diagnosis.refused(check_start_script(run.session.temporary, survey.workload, survey.replicas[name]))
+    for name in work.replaced:
+        diagnosis = diagnosis.refused(check_join_script(survey.workload, survey.replicas[name]))
     if work.repairs:  # No reader has run if the pods that are replaced have no volume.
         diagnosis = diagnosis.refused(check_programs(run.session, survey))
     return diagnosis.refused(_check_local_room(run, work))

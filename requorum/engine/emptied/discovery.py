@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
@@ -19,7 +20,6 @@ from requorum.inventory.model import Launching
 from requorum.remote import Remote, harmless
 
 _OF_THE_DATA_DIR = ("data-dir", DIRECTORY)
-_HAS_LASTING_ETCD = f"#: look for an etcd that keeps running{IS_RUNNING}etcd_lives 10"
 
 
 class EmptiedError(DiscoveryError):
@@ -30,6 +30,12 @@ class EmptiedError(DiscoveryError):
         self.unknown = question.unknown
         self.companions = question.companions
         self.facts = facts
+
+
+def _has_lasting_etcd(remote: Remote, neighbours: Collection[str]) -> bool:
+    variables = f"etcd_neighbours={shlex.quote(' '.join(neighbours))}"
+    script = f"#: look for an etcd that keeps running{IS_RUNNING}{variables}\netcd_lives 10"
+    return remote.run(harmless(script), seconds=15).exit != 1
 
 
 def discover_unless_emptied(
@@ -49,17 +55,18 @@ def discover_unless_emptied(
     unknown = question.unknown
     if unknown is None or unknown.launcher is None or (is_lost and question.is_blank):
         raise question
-    # Requorum's guard would kill an etcd that it has not identified, and that may have the only copy of deleted files.
-    if not bundle.has_steps(STEPS_FILE) or remote.run(harmless(_HAS_LASTING_ETCD), seconds=15).exit != 1:
+    # Requorum's guard could kill an etcd that it has not identified, and that may have the only copy of deleted files.
+    if not bundle.has_steps(STEPS_FILE) or _has_lasting_etcd(remote, question.other_clusters):
         raise question
 
-    search = search_data(remote, unknown.data_dir, unknown.wal_dir)
+    search = search_data(remote, unknown.data_dir, unknown.wal_dir, question.other_clusters.values())
     if not search.doubt:
         facts = EmptiedHost(
             name,
             question.problem.summary,
             question.host_remedy,
             stop_command=unknown.launcher.stop,
+            neighbours=tuple(question.other_clusters),
             start_command=unknown.launcher.start,
             directory=unknown.directory,
             may_be_restarting=search.has_blank_member,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import shlex
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
@@ -48,8 +49,11 @@ class DataSearch:
         return posixpath.dirname(self.data[0]) if is_clear else ""
 
 
-def search_data(remote: Remote, data_dir: str = "", wal_dir: str = "") -> DataSearch:
-    """Search the surroundings of these directories, or the whole host if the first is unknown. Raises RemoteError."""
+def search_data(remote: Remote, data_dir: str = "", wal_dir: str = "", foreign: Collection[str] = ()) -> DataSearch:
+    """Search the surroundings of these directories, or the whole host if the first is unknown. Raises RemoteError.
+
+    `foreign` has the data directories of other applications' etcd, which do not count.
+    """
     known = [path for path in (data_dir, wal_dir) if path]
     roots = [*known, posixpath.dirname(data_dir)] if data_dir else ["/"]
     calls = f"find_data {SECONDS} {shlex.join(roots)}\nfind_unmounted\n"
@@ -65,7 +69,8 @@ def search_data(remote: Remote, data_dir: str = "", wal_dir: str = "") -> DataSe
         if is_above or not data_dir:
             hidden.append(place)
     folders = {posixpath.dirname(path) for path in answers.get("file", ())}
-    members = sorted({folder.removesuffix("/snap").removesuffix("/wal") for folder in folders})
+    found = {folder.removesuffix("/snap").removesuffix("/wal") for folder in folders}
+    members = sorted(found - {posixpath.join(directory, "member") for directory in foreign if directory != data_dir})
     data = tuple(member for member in members if not _is_blank(remote, member, folders))
     return DataSearch(data, tuple(dict.fromkeys(hidden)), "searched" in answers, len(data) < len(members))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from requorum.changes import Change
@@ -14,15 +15,25 @@ from requorum.runtimes.registry import runtime_of
 if TYPE_CHECKING:
     from requorum.engine.launcher_scripts.facts import LauncherScripts
 
+_HOOK = re.compile(r"(?m)^[ \t]*Exec(StartPre|StartPost|Stop\w*)[ \t]*=")
+
 
 def check_launcher_scripts(cluster: Cluster, facts: HostFacts) -> list[Problem]:
-    """Return a problem if a script that starts etcd on this host could delete data in a recovery. Raises RemoteError."""
-    has_script = any(text.startswith("#!") for text in facts.conf.texts.values())
+    """Return a problem if a script that starts etcd on this host could delete data or change members. Raises RemoteError."""
+    has_script = any(text.startswith("#!") or _HOOK.search(text) for text in facts.conf.texts.values())
     if facts.advisor.edits_settings and not (facts.image or has_script):
         return []
     keeps_data = facts.has_data and facts.name not in cluster.diagnosis.others
     is_restored = facts.name in cluster.run.hosts(Role.RESTORED)
-    return _scripts_of(cluster, facts).problems(starts_on_data=keeps_data or is_restored)
+    scripts = _scripts_of(cluster, facts)
+    problems = scripts.problems(starts_on_data=keeps_data or is_restored)
+    new_members = () if cluster.is_outage_assumed else cluster.run.hosts(Role.NEW_MEMBERS)
+    shares_image = facts.image and any(cluster.run.reached[name].image == facts.image for name in new_members)
+    if facts.name in new_members:
+        problems += scripts.join_problems()
+    elif shares_image and facts.advisor.has_own_unit and facts.name == cluster.diagnosis.survivor:
+        problems += scripts.image_join_problems()  # A stopped joiner may have no container in which to read the image.
+    return problems
 
 
 def try_fence(cluster: Cluster, facts: HostFacts) -> list[Change]:

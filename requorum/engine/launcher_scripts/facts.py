@@ -42,6 +42,7 @@ class LauncherScripts:
         self._harmless = harmless
         self._facts = facts
         self._launcher = launcher_of(facts.conf)
+        self._reads_named_files = self._launcher is not None
         self._host_texts = dict(facts.conf.texts)
         self._container_texts: dict[str, str] = {}
 
@@ -67,12 +68,38 @@ class LauncherScripts:
             if danger and (self._launcher or danger.marker)
         ]
 
+    def join_problems(self) -> list[Problem]:
+        """Return why the start of a joiner could change the member list.
+
+        A launcher of the data-only runtime starts behind the barrier, on a first WAL. Any other joiner starts without
+        data, so a script that registers it would wait or fail at the barrier. Such a script is refused instead.
+        """
+        facts = self._facts
+        if self._launcher:
+            is_unguarded = self._answers.get("filter") == "none" and not self.starts_etcd_directly
+            return [rules.describe_unguarded(facts.name, self.description)] if is_unguarded else []
+        self._reads_named_files = True
+        change = rules.find_member_change(self._follow_host, self._host_layout, self._test_on_host)
+        if change:
+            return [rules.describe_member_change(facts.name, change, facts.unit.runtime.unit)]
+        return self.image_join_problems()
+
+    def image_join_problems(self) -> list[Problem]:
+        """Return the part of `join_problems` that lies in the container."""
+        if self._launcher or self._container is None:
+            return []
+        change = rules.find_member_change(self._follow_container, self._container_layout, self._test_in_container)
+        launcher = f"in the container {self._container.name}"
+        return [rules.describe_member_change(self._facts.name, change, launcher)] if change else []
+
     @property
     def starts_etcd_directly(self) -> bool:
         """Whether no script or unknown program runs between the launcher and etcd."""
         on_host = self._follow_host({})
         innermost = self._follow_container({}) if self._container else on_host
-        return innermost.runs_etcd and not (on_host.scripts or innermost.scripts)
+        return innermost.runs_etcd and not any(
+            effects.scripts or effects.member_changes for effects in (on_host, innermost)
+        )
 
     @property
     def description(self) -> str:
@@ -105,6 +132,7 @@ class LauncherScripts:
             calls += [f"ask_parents {process.pid}" for process in self._facts.processes[:1]]
         if self._launcher:
             calls.append(f'answer note "$(cat {DELETION_NOTE})"')
+            calls.append(f"{shell_script('runtimes/data_only/barrier.sh')}choose_filter || answer filter none")
         return self._ask(*calls) if calls else {}
 
     @cached_property
@@ -129,8 +157,8 @@ class LauncherScripts:
         return Layout(data_dir, conf.file_for_etcd("wal-dir").rstrip("/") or f"{data_dir}/member/wal")
 
     def _read_on_host(self, path: str) -> str:
-        """A definition that Requorum edits has been read already, with its scripts."""
-        if path not in self._host_texts and self._launcher:
+        """A definition that Requorum edits has been read already, with the scripts that lead to etcd."""
+        if path not in self._host_texts and self._reads_named_files:
             self._host_texts[path] = self._ask(shlex.join(["ask_file", path])).get("text", "")
         return self._host_texts.get(path, "")
 
@@ -167,7 +195,8 @@ class LauncherScripts:
 
     def _without_harmless(self, effects: Effects) -> Effects:
         removals = [removal for removal in effects.removals if removal.script not in self._harmless]
-        return replace(effects, removals=removals)
+        changes = [change for change in effects.member_changes if change.script not in self._harmless]
+        return replace(effects, removals=removals, member_changes=changes)
 
     def _follow_parents(self, shell: Shell) -> None:
         """Follow the scripts above a running etcd, which a start command such as `sv up etcd` does not name."""

@@ -1,4 +1,4 @@
-"""Judge what a launcher's scripts may remove.
+"""Judge what a launcher's scripts may remove, and whether they change the member list.
 
 A recovery makes etcd exit with an error, puts files of its own into the data directory, and leaves that directory without a
 member for a while. So any removal there counts, unless a file that the recovery leaves alone keeps the script from it.
@@ -13,12 +13,13 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from shlex import quote
 
-from requorum.engine.launcher_scripts.shell import Effects, FileTest, Removal
+from requorum.engine.launcher_scripts.shell import Effects, FileTest, MemberChange, Removal
 from requorum.etcd.config.observed import DELETION_NOTE, FENCE_NAME
 from requorum.facts.machine.system import ASIDE_PREFIX
 from requorum.problems import Problem
 
 CODE = "launcher-deletes-data"
+MEMBERS_CODE = "entry-script-changes-members"
 _SEGMENT = "0000000000000000-0000000000000000.wal"
 
 Follow = Callable[[Mapping[FileTest, bool]], Effects]
@@ -127,6 +128,43 @@ def describe(host: str, danger: Danger, data_dir: str, launcher: str) -> Problem
             f"add this under `etcd` in the inventory instead:\n  harmless_scripts: [{json.dumps(removal.script)}]"
         )
     return Problem(CODE, host, summary, remedy)
+
+
+def find_member_change(
+    follow: Follow, layout: Layout, ask: Callable[[Collection[FileTest]], Mapping[FileTest, bool]]
+) -> MemberChange | None:
+    """Return a change of the member list that the start of a joiner could trigger. `ask` is as for `find_danger`."""
+    blind = follow({})
+    if not blind.member_changes:
+        return None
+    files = ask([test for test in blind.tests if not layout.is_changed_by_recovery(test[1])])
+    return next(iter(follow(files).member_changes), None)
+
+
+def describe_member_change(host: str, change: MemberChange, launcher: str) -> Problem:
+    """Return the refusal. It does not quote the command, which may have a password."""
+    place = f"Line {change.line} of {change.script}" if change.script else "A command"
+    summary = f"{place} ({launcher}) can add or remove a member when a host joins. That could stop all writes."
+    remedy = "Disable that command, and rerun. Requorum adds the member itself, as a learner."
+    if change.script:
+        remedy += (
+            "\nOnly if you have read the script, and it changes nothing once the member list has its host, "
+            f"add this under `etcd` in the inventory instead:\n  harmless_scripts: [{json.dumps(change.script)}]"
+        )
+    return Problem(MEMBERS_CODE, host, summary, remedy)
+
+
+def describe_unguarded(host: str, scripts: str) -> Problem:
+    """Return the refusal of a launcher that would have to start without the barrier."""
+    summary = (
+        f"etcd is started through {scripts}, which could add or remove members. "
+        "To prevent that, Requorum needs iptables, or iproute2 and Linux 4.17 or later. This host has neither."
+    )
+    remedy = (
+        "Install iptables, and rerun. If the host is a container, it also needs CAP_NET_ADMIN.\n"
+        "To recover without this host for now, list the other hosts under `rejoin:` in the inventory."
+    )
+    return Problem("runtime-unsupported", host, summary, remedy)
 
 
 def describe_note(host: str, note: str) -> Problem:

@@ -1,4 +1,4 @@
-"""Follow shell scripts through every branch that they may take, without running anything, and list what they may remove.
+"""Follow shell scripts through every branch that they may take, without running anything, and list what they may do.
 
 Invariant: a branch is left out only if its condition is known to be false. Only tests of strings, numbers and files can be known.
 
@@ -35,6 +35,7 @@ _WRAPPERS = re.compile(
     r"|xargs|busybox|tini|dumb-init|screen|daemon|start-stop-daemon"
 )
 _REMOVES_TREE = re.compile(r"""\b(rmtree|remove_tree|rm_rf?|rm["', ]+-f?rf?)\b""")
+_CHANGES_MEMBERS = re.compile(r"\bmember[ /](add|remove)\b|^(?=.*\b(POST|DELETE)\b).*/v2/members\b")
 _SYSTEM_DIRECTORIES = ("/bin", "/sbin", "/usr/bin", "/usr/sbin")
 _MAX_DEPTH = 12
 _COMPARISONS: Mapping[str, Callable[[int, int], bool]] = {
@@ -67,11 +68,20 @@ class Removal:
         return self.pattern == FROM_DATA or fnmatchcase(path, self.pattern)
 
 
+@dataclass(frozen=True)
+class MemberChange:
+    """A command that adds or removes a member."""
+
+    script: str
+    line: int
+
+
 @dataclass
 class Effects:
     """What the scripts may do."""
 
     removals: list[Removal] = field(default_factory=list)
+    member_changes: list[MemberChange] = field(default_factory=list)
     tests: set[FileTest] = field(default_factory=set)
     written: set[str] = field(default_factory=set)
     """The files that they may create."""
@@ -301,6 +311,8 @@ class Shell:
 
     def _call(self, words: list[str], node: syntax.Simple) -> None:
         name = posixpath.basename(words[0])
+        if name not in ("echo", "printf", "logger", *SHELLS) and _CHANGES_MEMBERS.search(" ".join(words)):
+            self.effects.member_changes.append(MemberChange(self.script, node.line))
         if ETCD_PROGRAM.fullmatch(name):
             self.effects.runs_etcd = True
         elif name in _REMOVERS:

@@ -23,6 +23,7 @@ from requorum.facts.deployment.resolve import (
     OpaqueUnitError,
     find_neighbour_data,
     find_neighbours,
+    find_other_clusters,
     has_member_in_usual_file,
     interpret,
     member_launches,
@@ -158,9 +159,15 @@ def _discover_launcher(
     if container:
         _refuse(_check_entry(name, remote, container))
     programs = companions.find_for_launcher(found, launcher, container)
+    unrelated = _with_files(name, remote, found, lambda known: launchers.find_unrelated_units(known, clues))
+    settings = clues.given.settings
     try:
-        source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
+        source = observe(name, remote, found, launcher, container, recognized.commands, settings, observed, unrelated)
     except DiscoveryError as error:
+        others = {unit.name for unit in found.candidates} - {launcher.unit}
+        error.other_clusters = _with_files(
+            name, remote, found, lambda known: find_other_clusters(known, others, observed)
+        )
         error.companions = programs
         must_observe = clues.given.start_command or clues.given.settings or clues.opaque_unit or recorded or container
         is_unknown = error.problem.code == "settings-unknown"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
@@ -101,6 +101,34 @@ def without_leftovers(found: Discovered, clues: Clues) -> Discovered:
     return replace(found, containers=tuple(kept))
 
 
+def find_unrelated_units(found: Discovered, clues: Clues) -> list[str]:
+    """Return the units that start an etcd, and that nothing connects with the inventory's start command."""
+    start = clues.given.start_command
+    if not start:
+        return []
+    own = _with_scripts(found, Launcher("commands", "", start, ""), [Started(start)])
+    text = f"{own.text}\n{clues.given.stop_command}"
+    runs_etcd_itself = is_member_command("", [own.text]) and not re.search(r"\b(systemctl|service)\b", text)
+    units = []
+    for unit in found.candidates:
+        name = unit.name.removesuffix(".service")
+        if unit.is_shared or _is_named(found, unit.name, clues.named_unit):
+            continue
+        if not runs_etcd_itself and (
+            MEMBER_NAME.fullmatch(name) or _mentions(text, name) or _mentions(text, unit.name)
+        ):
+            continue
+        other = _from_unit(found, unit)
+        if is_member_command("", [other.text]) and set(other.launcher.files).isdisjoint(own.launcher.files):
+            units.append(unit.name)
+    return units
+
+
+def without_processes_of(found: Discovered, units: Collection[str]) -> Discovered:
+    processes = {pid: group for pid, group in found.processes.items() if set(units).isdisjoint(group.split("/"))}
+    return replace(found, processes=processes, other_roots=tuple(pid for pid in found.other_roots if pid in processes))
+
+
 def wanted_units(found: Discovered, clues: Clues) -> list[str]:
     """Return the units that may be the launcher, and that discovery has not printed."""
     names = clues.earlier_units
@@ -112,6 +140,7 @@ def wanted_units(found: Discovered, clues: Clues) -> list[str]:
 
 def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
     """Return the member's launcher; None if the host shows none. Raises DiscoveryError."""
+    found = without_processes_of(found, find_unrelated_units(found, clues))
     container = _choose_container(found, clues)
     programs = _member_programs(found, clues)
     choices = [_from_unit(found, unit) for unit in _own_units(found, clues, container, has_programs=bool(programs))]

@@ -7,7 +7,7 @@ The sources count in this order: the inventory, the process, the launcher's pres
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from requorum.engine.survey.member_data import read_data
@@ -16,7 +16,7 @@ from requorum.etcd.config import other_members
 from requorum.etcd.config.model import FORCE_FLAG, URL_SETTINGS, ConfigError, EtcdConfig, Launch, require_valid_urls
 from requorum.etcd.config.observation import DIRECTORY, OF_THE_PROCESS, PROGRAM, USER, Observation, combine
 from requorum.etcd.config.observed import RECORD, START_OUTPUT, Launcher, ObservedSource, launcher_of, parse_record
-from requorum.etcd.config.values import PEER_URLS, TLS_FILES, default_data_dir, default_wal_dir
+from requorum.etcd.config.values import PEER_URLS, TLS_FILES, default_data_dir, default_wal_dir, split_urls
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.containers.docker import Container
@@ -51,8 +51,12 @@ def observe(
     commands: Sequence[Started],
     given: Mapping[str, str],
     peers: Sequence[EtcdConfig],
+    unrelated_units: Collection[str] = (),
 ) -> ObservedSource:
-    """Return the settings of a host's member, and its completed launcher. Raises DiscoveryError or RemoteError."""
+    """Return the settings of a host's member, and its completed launcher. Raises DiscoveryError or RemoteError.
+
+    A process in one of `unrelated_units` counts only if its settings show that it is the member.
+    """
     record = parse_record(found.files.texts.get(RECORD, ""))
     if record and record.launcher.kind != launcher.kind:
         record = None
@@ -62,8 +66,14 @@ def observe(
 
     inventory = Observation("the inventory").adding(given)
     definition = sources.read_definition(commands)
-    processes = sources.read_processes() or sources.read_trial()
-    pid = _choose_process(name, processes, combine([inventory, definition.observation]))
+    expected = combine([inventory, definition.observation])
+    processes = sources.read_trial()
+    if not processes:
+        for pid, process in sources.read_processes().items():
+            is_unrelated = not set(unrelated_units).isdisjoint(found.processes.get(pid, "").split("/"))
+            if _may_be_member(process, expected, peers, is_unrelated=is_unrelated):
+                processes[pid] = process
+    pid = _choose_process(name, processes, expected)
     process = processes.get(pid, Observation())
     if pid and not process.is_whole:
         summary = f"etcd was started with {process.get('config-file')}, which is now missing or is not valid YAML."
@@ -115,6 +125,26 @@ def _describe_container(container: Container | None, record: ObservedSource | No
         hosts=created.hosts,
         is_isolated=container.is_isolated,
     )
+
+
+def _may_be_member(
+    process: Observation, expected: Observation, peers: Sequence[EtcdConfig], *, is_unrelated: bool
+) -> bool:
+    """Return whether a process has the member's data or peer URL, or else nothing shows that it is another application's."""
+    data_dir = expected.resolve("data-dir", process.get(DIRECTORY))
+    urls = set(split_urls(process.get(PEER_URLS)))
+    listed = {url for peer in peers for _, url in peer.initial_cluster}
+    listed.update(split_urls(expected.get(PEER_URLS)))
+    if (data_dir and data_dir == process.resolve("data-dir")) or urls & listed:
+        return True
+    if is_unrelated:
+        return False
+    known = listed | {url for peer in peers for url in peer.peer_urls}
+    return not (urls and known) or not _list_ports(urls).isdisjoint(_list_ports(known))
+
+
+def _list_ports(urls: Collection[str]) -> set[str]:
+    return {url.rpartition(":")[2] for url in urls}
 
 
 def _choose_process(host: str, processes: Mapping[int, Observation], expected: Observation) -> int:

@@ -99,7 +99,7 @@ class Sources:
 
     def prefetch(self, commands: Sequence[Started]) -> None:
         questions: list[tuple[str, ...]] = [("show_process", str(pid)) for pid in self.found.processes]
-        questions += [("show_process", str(_TRIAL_PID), f"{GUARD}/process"), ("show_modified", RECORD)]
+        questions += [("show_process", str(_TRIAL_PID), f"{GUARD}/observed"), ("show_modified", RECORD)]
         if not self.container:
             lines = " ".join([self.launcher.start, *(started.line for started in commands)])
             questions += [("show_text", path, "3") for path in (*calls.find_paths(lines), *self.launcher.files)]

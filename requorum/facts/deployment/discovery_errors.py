@@ -67,6 +67,8 @@ class DiscoveryError(Exception):
         """The command that stops the launcher, if only etcd's settings are unknown."""
         self.companions: tuple[str, ...] = ()
         """See `Deployment.companions`."""
+        self.other_clusters: Mapping[str, str] = {}
+        """The data directory of each unit that runs another application's etcd."""
         self.unknown: UnknownSettings | None = None
         self.commands_advice = problem.remedy if isinstance(problem.remedy, CommandsAdvice) else None
 

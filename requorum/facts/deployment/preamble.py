@@ -50,6 +50,7 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             "etcd_client_urls": ",".join(conf.local_client_urls),
             "etcd_peer_url": next((url for url in conf.peer_urls if url.startswith("https:")), ""),
             "etcd_published": "|".join(f"{port:04X}" for port in sorted(published)),  # as in /proc/net/tcp
+            "etcd_ports": " ".join(map(str, sorted(conf.listen_client_ports | conf.listen_peer_ports))),
             "etcd_hosts": " ".join(map("=".join, conf.query_hosts)),
             "etcd_inner_data_dir": conf.file_for_etcd("data-dir") if conf.is_unpublished else "",
             "etcd_forced_in": force.path if conf.launch and force and is_true(force.value) else "",

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -147,8 +147,32 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
 
 
 def _neighbours(readings: Sequence[_Reading], conf: EtcdConfig, *, is_named: bool) -> tuple[str, ...]:
-    others = [reading for reading in readings if reading.conf and reading.conf.data_dir != conf.data_dir]
-    return tuple(reading.unit.name for reading in others if is_named or reading.is_proxy)
+    units = []
+    for reading in readings:
+        other = reading.conf
+        if (
+            other
+            and other.data_dir != conf.data_dir
+            and (is_named or reading.is_proxy or _has_other_ports(other, conf))
+        ):
+            units.append(reading.unit.name)
+    return tuple(units)
+
+
+def _has_other_ports(other: EtcdConfig, conf: EtcdConfig) -> bool:
+    return (other.client_ports | other.peer_ports).isdisjoint(conf.client_ports | conf.peer_ports)
+
+
+def find_other_clusters(found: Discovered, units: Collection[str], peers: Sequence[EtcdConfig]) -> dict[str, str]:
+    """Return the data directory of each of these units that shares neither a port nor a peer URL with the other members."""
+    listed = {url for peer in peers for _, url in peer.initial_cluster}
+    directories = {}
+    for unit in found.candidates:
+        reading = _read(unit, found, "") if unit.name in units and peers else None
+        other = reading.conf if reading else None
+        if other and listed.isdisjoint(other.peer_urls) and all(_has_other_ports(other, peer) for peer in peers):
+            directories[unit.name] = other.data_dir
+    return directories
 
 
 def find_neighbours(found: Discovered, unit: str, conf: EtcdConfig, *, is_named: bool) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from requorum.bundle import shell_script
 from requorum.etcd.config.model import FORCE_FLAG as FORCE_FLAG
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.etcd.config.values import is_true, parse_flags
@@ -54,7 +55,8 @@ etcd keeps using its open files after their directory was deleted, moved, replac
 
 
 _IS_OWN = (
-    """
+    shell_script("facts/machine/process.sh")
+    + """
 is_exiting_at_fence() {  # succeeds if a supervisor has just started process $1 on a fenced data directory
   local fd stat up
   [ -f "$etcd_fence" ] || return 1
@@ -63,12 +65,13 @@ is_exiting_at_fence() {  # succeeds if a supervisor has just started process $1 
   read -ra stat <<< "${stat##*) }"
   [[ ${stat[0]} == Z ]] || ((${up%.*} - stat[19] / 100 < 5))
 }
-is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and not that of another cluster's unit or pod
+is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and is not shown to be another application's
   local name groups unit
   { read -r name < "$1/comm"; } 2>/dev/null && [[ $name == etcd || $name == "${etcd_comm:-etcd}" ]] || return 1
   ! is_exiting_at_fence "$1" || return 1
   [ -z "$etcd_neighbours" ] || { read -rd '' groups < "$1/cgroup"; } 2>/dev/null
   for unit in $etcd_neighbours; do [[ $groups$'\\n' != */"$unit"[/$'\\n']* ]] || return 1; done
+  ! is_other_member "$1" || return 1
 """
     + f"  ! {is_workload('$1')}\n}}\n"
 )

@@ -72,7 +72,7 @@ def _describe_emptied(run: Run, hosts: Sequence[EmptiedHost]) -> list[str]:
         "Keep etcd from starting there, also at boot, because it could bootstrap an empty cluster.",
     ]
     if run.acts:
-        lines.append(f"A guard kills any etcd there until the host joins or reboots, or you remove {GUARD}/guard.")
+        lines.append(f"A guard kills the member until its host joins or reboots, or you remove {GUARD}/guard.")
     if run.is_restoring:  # A restore makes no trial start.
         return [*lines, "To complete the cluster, run:", f"  {invocation.plain('recovery')}"]
     suggested = {host.name: Launching(settings=host.suggestions) for host in hosts}

@@ -6,6 +6,8 @@ because that is a plain file. So the fence also holds while the data is being re
 
 A launcher's script may remove the fence or the data. If that is seen, the launcher is stopped, the fence is put back, and
 `DELETION_NOTE` keeps later runs from continuing.
+
+A launcher's script may also add or remove members, so every start is behind the barrier of barrier.sh.
 """
 
 from __future__ import annotations
@@ -14,9 +16,9 @@ import base64
 import shlex
 from dataclasses import dataclass, field
 
-from requorum.bundle import shell_script
 from requorum.changes.base import LABELLED, ScriptChange, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
+from requorum.changes.guard import LAUNCH
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.observed import DELETION_NOTE, START_OUTPUT
@@ -24,12 +26,11 @@ from requorum.etcd.storage.wal import sandbox_log
 from requorum.facts.deployment.runtime import LOG
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
-from requorum.remote.script import UNLISTED
 
 _NOTICE = "Requorum keeps etcd from starting with this file, and removes it when this member may run again."
-_FUNCTIONS = f"""{UNLISTED}{IS_RUNNING}{ONLY_OPEN}{CLOSE_STALLED}
+_FUNCTIONS = f"""{LAUNCH}{ONLY_OPEN}{CLOSE_STALLED}
 fence_text={quote(_NOTICE)} deletion_note={DELETION_NOTE}
-{shell_script("runtimes/data_only/launcher.sh")}"""
+"""
 _SEGMENT_BYTES = 64_000_000
 """What etcd preallocates. A shorter segment would look truncated."""
 
@@ -138,6 +139,7 @@ is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {sec
   if runs_on_other_data || keeps_failing || is_late; then show_failure; explain_start {arguments}; return 1; fi
   sleep 0.1
 done
+lower_barrier
 require_data_kept {quote(self.stop_command)}"""
 
     @property

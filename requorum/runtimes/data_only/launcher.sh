@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
 # Stop and start etcd through its launcher. A command is judged by its effect on etcd, and not by its exit code.
 #
-# It needs `is_own_etcd`, `etcd_lives`, `has_open` and `close_stalled`, and the variables `fence_text` and `deletion_note`.
+# It needs barrier.sh, `is_own_etcd`, `etcd_lives`, `has_open` and `close_stalled`, and the variables `fence_text` and `deletion_note`.
 
 stopped_note=/run/requorum-stopped  # Exists from a completed stop until the next start or boot.
 
@@ -127,15 +127,21 @@ remove_fence() {
 # Remove the fence, and run the start command $1 unless etcd is running. $2 is the stop command, and file $3 gets the output.
 launch_member() {
     if [[ $etcd_launcher != commands && ! -e $stopped_note ]] && ! etcd_lives; then
-        detach "$2" timeout -k 1 20 > /dev/null 2>&1  # A launcher ignores a start while it waits after a crash.
-        wait $!
+        run_stop_command "$2"  # A launcher ignores a start while it waits after a crash.
     fi
-    rm -f "$stopped_note" && remove_fence || return 1
+    raise_barrier watch_start "$2" || return 1
+    rm -f "$stopped_note"
+    remove_fence || { lower_barrier; return 1; }
     output_size=$(stat -c %s "$3" 2> /dev/null)
     runs_on_own_data || run_start_command "$1" "$3"
 }
 
-run_start_command() {  # File $2 gets the output of command $1.
+run_stop_command() {  # Command $1 gets $2 seconds.
+    detach "$1" timeout -k 1 "${2:-20}" > /dev/null 2>&1
+    wait $!
+}
+
+run_start_command() {  # File $2 gets the output of command $1. Further arguments are its variables.
     local scope=()
     [ -z "$etcd_unit" ] || systemctl reset-failed "$etcd_unit" 2> /dev/null
     # systemd may end every process of an SSH session with it.
@@ -143,7 +149,7 @@ run_start_command() {  # File $2 gets the output of command $1.
         scope=(systemd-run --scope --quiet)
     fi
     (umask 077 && : >> "$2") || return 1
-    detach "$1" "${scope[@]}" >> "$2" 2>&1
+    detach "$1" "${scope[@]}" env "${@:3}" >> "$2" 2>&1
 }
 
 name_scripts() {
@@ -194,12 +200,13 @@ try_fence() {
     local end=$((SECONDS + 6)) earlier lost=''
     earlier=$(last_exit_at_fence)
     mkdir_like "$etcd_data_dir" "$member" && : > "$member/requorum.tmp" && rm -f "$stopped_note" || return 1
-    run_start_command "$1" "$3" || return 1
+    start_trial "$1" "$2" "$3" || { rm "$member/requorum.tmp"; rmdir "$member"; return 1; }
     while [[ -f $etcd_fence && -e $member/requorum.tmp ]] && ((SECONDS < end)); do
         if ((end > SECONDS + 2)) && [ "$(last_exit_at_fence)" != "$earlier" ]; then end=$((SECONDS + 2)); fi
         sleep 0.1
     done
     stop_member "$2" 10 60 || return 1
+    end_trial
     [ -e "$member/requorum.tmp" ] || lost="a test file in $member"
     [ -f "$etcd_fence" ] || lost="the fence $etcd_fence"
     rm -f "$member/requorum.tmp"
@@ -227,6 +234,12 @@ explain_start() {  # takes the arguments of `launch_member`
     if runs_on_other_data; then  # It could serve an empty cluster.
         echo "It has started etcd on $other_database instead. Running the stop command."
         stop_member "$2" 10 20
+    elif [ -n "$failures" ]; then  # The launcher gets as far as etcd, which exits.
+        : 2> /dev/null > "$barrier/failed"
+    elif owns_barrier; then
+        echo "The launcher cannot reach the other members' client ports during a start, so it must not wait for them."
+        echo "Running the stop command."
+        give_up_start "$2"
     fi
     tail -c +$((output_size + 1)) "$3" | tail -n 3 | cut -c 1-300
     echo "If that command is wrong, set start_command in the inventory, and rerun."

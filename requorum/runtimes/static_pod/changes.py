@@ -24,6 +24,17 @@ EXIT_SECONDS = 120
 RESTART_SECONDS = 60
 """A pod that has not restarted this long after an edit is not going to: the same 20 s and 30 s, plus a margin."""
 
+MEMBER_POD_PROCESSES = """
+member_pod_processes() {  # A workload's etcd has a network of its own, and `etcd gateway` runs outside the pods.
+  local process
+  for process in /proc/[0-9]*; do
+    is_own_etcd $process && [ $process/ns/net -ef /proc/self/ns/net ] && grep -qs kubepods $process/cgroup || continue
+    echo ${process#/proc/}
+  done
+}
+"""
+"""Shell: prints the processes of etcd's static pod. Any other etcd is not Requorum's to stop. Needs `IS_RUNNING`."""
+
 _SIGNAL_LATE = """
 signal_late() {  # signals the processes $@, depending on the time since $begun
   [ "$last_signal" != KILL ] && [ $((SECONDS - begun)) -ge $([ -z "$last_signal" ] && echo 25 || echo 60) ] || return 0
@@ -110,7 +121,7 @@ class ParkManifest(ScriptChange):
         return f"{IS_RUNNING}\n[ ! -e {MANIFEST} ] && [ -f {self.to} ] && ! etcd_lives"
 
     def act(self) -> str:
-        return f"""{_MOVE}{CLOSE_STALLED}
+        return f"""{_MOVE}{CLOSE_STALLED}{MEMBER_POD_PROCESSES}
 may_start=yes  # the node service finishes a start that it has begun, even without the manifest
 if etcd_lives; then
 {_require_node_service(self.node)}
@@ -123,9 +134,7 @@ seen=$SECONDS
 until holds && {{ [ -z "$last_signal$may_start" ] || [ $((SECONDS - seen)) -ge {SETTLE_SECONDS} ]; }}; do
   if etcd_lives; then
     seen=$SECONDS
-    # Signal only processes in pods. Others named etcd, such as `etcd gateway`, are not Requorum's to stop.
-    pods=$(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null | sed 's/comm$/cgroup/' |
-      xargs -r grep -l kubepods 2>/dev/null | tr -dc '0-9\\n')
+    pods=$(member_pod_processes)
     [ -z "$pods" ] || signal_late $pods
   fi
   if [ $((SECONDS - begun)) -gt {EXIT_SECONDS} ]; then

@@ -5,6 +5,8 @@ An edit of the manifest replaces the pod, so settings are edited only while it i
 
 from __future__ import annotations
 
+import re
+import shlex
 from dataclasses import dataclass, replace
 
 from requorum.changes import Change, ScriptChange
@@ -26,8 +28,6 @@ _PKI = tuple(
     f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")
 )
 """The files of kubeadm's etcd that no setting refers to. Other installers keep such files in /etc/etcd."""
-_END_ETCD = "{ pkill -x etcd --ns 1 --nslist net || true; }"
-"""Ends the etcd on the host's network, if one is running. The etcd of a workload has a network of its own."""
 
 
 @dataclass(frozen=True)
@@ -112,11 +112,11 @@ class KubeadmPod(StaticPod):
     def keep_stopped_command(self, facts: HostFacts) -> str:
         runtime = facts.unit.runtime
         move = f"mv --backup=numbered -T {runtime.manifest} {KUBEADM.aside} && " if runtime.runs_at_boot else ""
-        return f"{move}systemctl try-restart {runtime.short} && {_END_ETCD}"
+        return f"{move}systemctl try-restart {runtime.short} && {_format_end_command(facts)}"
 
     def restart_command(self, facts: HostFacts) -> str:
         short = facts.unit.runtime.short
-        return f"systemctl stop {short} && {_END_ETCD} && systemctl start {short}"
+        return f"systemctl stop {short} && {_format_end_command(facts)} && systemctl start {short}"
 
     def log_command(self, facts: HostFacts) -> str:
         return KUBEADM_LOG_COMMAND
@@ -162,3 +162,15 @@ def _check_forcible(facts: HostFacts) -> list[Problem]:
         remedy = f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest."
         return [Problem("manifest-not-editable", facts.name, str(error), remedy)]
     return []
+
+
+def _format_end_command(facts: HostFacts) -> str:
+    """Return the command that ends the member, if it is running.
+
+    A workload's etcd has a network of its own, and another etcd on the host has another data directory.
+    """
+    data_dir = re.sub(r"[][.*+?^$(){}|\\]", r"\\\g<0>", facts.conf.get("data-dir"))
+    pattern = f"^[^ ]*etcd( .*)? --data-dir[= ]{data_dir}( |$)"
+    if not facts.has_flag("data-dir"):  # The manifest gives it in a variable or a file.
+        pattern = "^etcd( |$)"
+    return f"{{ pkill -f {shlex.quote(pattern)} --ns 1 --nslist net || true; }}"

@@ -44,6 +44,7 @@ pod_processes() {{  # prints the etcd processes that run in a container on the h
   for comm in $(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null); do
     process=${{comm%/comm}}
     ! [ $process/root -ef / ] && [ $process/ns/net -ef /proc/self/ns/net ] || continue
+    is_own_etcd $process || continue
     asked_for $comm
     case $asked in --version|{PROXIES}) continue;; esac
     urls=$(grep -zs -e '^--listen-peer-urls=' $process/cmdline | tr -d '\\0')

@@ -27,9 +27,11 @@ from requorum.runtimes.base import (
 from requorum.runtimes.static_pod.changes import ParkManifest, StartPod
 from requorum.runtimes.static_pod.problems import check_node_service, check_probe_removable, check_single_manifest
 
-_END_POD = "sleep 30 && pkill -x etcd"
+_END_POD = "sleep 30 && pkill -xf etcd --ns 1 --nslist net"
 """Normally the node service has stopped the pod by then. It stops none if it is down or has not reached an API server
-since it started, but in that case it does not restart the killed pod either."""
+since it started, but in that case it does not restart the killed pod either.
+
+The pod runs `etcd` without a path or arguments, on the host's network. That tells it from a unit's or a workload's etcd."""
 
 
 @dataclass(frozen=True)

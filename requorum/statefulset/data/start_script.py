@@ -1,8 +1,9 @@
-"""Find a script in the pod template that would empty a volume, because a marker file of its own is missing there."""
+"""Find a script in the pod template that would empty a volume or change the member list."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from functools import partial
 
 from requorum.engine.launcher_scripts import rules
 from requorum.engine.launcher_scripts.shell import Effects, FileTest, Shell
@@ -15,23 +16,48 @@ from requorum.statefulset.facts.survey import Replica
 
 
 def check_start_script(temporary: TemporaryPods, workload: Workload, replica: Replica) -> list[Problem]:
-    """Return a problem if a member would lose the data that it starts with. Raises RemoteError."""
-    container = workload.container
-    data_dir = replica.settings.data_dir
-    variables = {"ETCD_DATA_DIR": data_dir} | read_environment(container, {"metadata.name": replica.name})
-    words = [expand_in_pod(word, variables) for word in (*container.get("command", ()), *container.get("args", ()))]
-
-    def follow(files: Mapping[FileTest, bool]) -> Effects:
-        shell = Shell(data_dir, lambda path: "", files, variables)
-        shell.run_program(words)
-        return shell.effects
+    """Return a problem if a member would lose its data because a marker file is missing. Raises RemoteError."""
 
     def test_on_volume(tests: Collection[FileTest]) -> dict[FileTest, bool]:
         reader = temporary.reader(workload, replica)
         return {test: bool(reader.run('! test "$@" || echo yes', *test)) for test in tests}
 
-    if not container.get("command") or not replica.has_volume:
+    if not workload.container.get("command") or not replica.has_volume:
         return []
-    layout = rules.Layout(data_dir, replica.settings.wal_dir or f"{data_dir}/member/wal")
-    danger = rules.find_danger(follow, layout, test_on_volume)
-    return [rules.describe(replica.name, danger, data_dir, "in the pod template")] if danger and danger.marker else []
+    layout = _layout_of(replica)
+    danger = rules.find_danger(partial(_follow, workload, replica), layout, test_on_volume)
+    if not (danger and danger.marker):
+        return []
+    return [rules.describe(replica.name, danger, layout.data_dir, "in the pod template")]
+
+
+def check_join_script(workload: Workload, replica: Replica) -> list[Problem]:
+    """Return a problem if a new member could change the member list, although it starts on a first WAL."""
+    layout = _layout_of(replica)
+    directories = (layout.data_dir, f"{layout.data_dir}/member", layout.wal_dir)
+    files = {(operator, path): True for operator in ("-d", "-e") for path in directories}
+    if not workload.container.get("command") or not _follow(workload, replica, files).member_changes:
+        return []
+    summary = (
+        "A command in the pod template can add or remove a member when this pod joins. That could stop all writes."
+    )
+    remedy = (
+        "Set the StatefulSet's `updateStrategy` to `OnDelete`, so that an edit restarts no member. "
+        f"Then make the script skip that command if `[ -d {layout.wal_dir} ]`, and rerun."
+    )
+    return [Problem(rules.MEMBERS_CODE, replica.name, summary, remedy)]
+
+
+def _layout_of(replica: Replica) -> rules.Layout:
+    data_dir = replica.settings.data_dir
+    return rules.Layout(data_dir, replica.settings.wal_dir or f"{data_dir}/member/wal")
+
+
+def _follow(workload: Workload, replica: Replica, files: Mapping[FileTest, bool]) -> Effects:
+    container = workload.container
+    data_dir = replica.settings.data_dir
+    variables = {"ETCD_DATA_DIR": data_dir} | read_environment(container, {"metadata.name": replica.name})
+    words = [expand_in_pod(word, variables) for word in (*container.get("command", ()), *container.get("args", ()))]
+    shell = Shell(data_dir, lambda path: "", files, variables)
+    shell.run_program(words)
+    return shell.effects

@@ -100,7 +100,7 @@ def pod(manifest: str, *, node: str = "active", state: str = "active/running") -
     return with_advisor(replace(unit(state), runtime=runtime))
 
 
-STOP_POD = "sleep 30 && pkill -x etcd"
+STOP_POD = "sleep 30 && pkill -xf etcd --ns 1 --nslist net"
 """A kubelet that has not reached an API server since it started does not stop a pod whose manifest is gone."""
 POD_DOWN = (
     "mkdir -p /etc/origin/node/pods-stopped && "

@@ -61,6 +61,7 @@ class Rooted:
         before, there, rest = script.partition("holds() {\n")
         lives = f"etcd_lives() {{ [ -e {self.root}/lives ]; }}\nserves() {{ [ -e {self.root}/serves ]; }}\n"
         rest = rest.replace("\netcd_lives() {", "\n_etcd_lives() {").replace("\nserves() {", "\n_serves() {")
+        rest = rest.replace("\nmember_pod_processes() {", "\n_member_pod_processes() {")
         return self.shell.run(f"{before}{lives}{there}{rest}" if there else script, seconds=seconds)
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
@@ -117,7 +118,7 @@ def test_etcd_that_the_node_service_does_not_stop_is_signalled(host: Rooted, res
     host.put(MANIFEST, "pod")
     host.put("lives")
     host.put("restarts", "x" * restarts)
-    ends = f"""xargs() {{ echo /proc/4242/cgroup; }}  # fakes the list of etcd processes in pods
+    ends = f"""member_pod_processes() {{ echo 4242; }}
 kill() {{
   echo "$*" >> {host.root}/killed; rm {host.root}/lives
   [ ! -s {host.root}/restarts ] || {{ : > {host.root}/restarts; touch {host.root}/lives {host.root}/leaving; }}
@@ -139,7 +140,7 @@ def test_a_container_that_was_already_starting_is_stopped(host: Rooted, is_runni
     fakes = f"""etcd_wal_dir={host.root}/no-wal
 sync() {{ rm -f {host.root}/lives; }}  # etcd exits while the manifest is moved
 sleep() {{ [ ! -e {host.root}/starting ] || mv {host.root}/starting {host.root}/lives; command sleep; }}
-xargs() {{ echo /proc/4242/cgroup; }}
+member_pod_processes() {{ echo 4242; }}
 kill() {{ rm {host.root}/lives; }}
 """
     script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-ge 5 ]", "-ge 2 ]")
@@ -150,7 +151,7 @@ kill() {{ rm {host.root}/lives; }}
 def test_etcd_outside_any_pod_is_not_signalled(host: Rooted) -> None:
     host.put(MANIFEST, "pod")
     host.put("lives")
-    fakes = f"xargs() {{ cat > /dev/null; }}\nkill() {{ touch {host.root}/killed; }}\n"  # no etcd is in a pod
+    fakes = f"member_pod_processes() {{ true; }}\nkill() {{ touch {host.root}/killed; }}\n"  # no etcd is in a pod
     script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-gt 120 ]", "-gt 1 ]")
     result = host.run(fakes + script, seconds=20)
     assert (result.exit, "outside the pods, kill it by hand" in result.stderr) == (1, True)

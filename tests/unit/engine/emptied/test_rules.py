@@ -13,10 +13,12 @@ from requorum.engine.emptied import discovery, joiners
 from requorum.engine.emptied.facts import DataSearch
 from requorum.engine.survey.discovery import Hints
 from requorum.etcd.config.observed import Launcher
+from requorum.facts import cluster_addresses
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnknownSettings
 from requorum.facts.without_member import EmptiedHost
 from requorum.operations import without_member
 from requorum.plugin.steps.definition import ATTRIBUTE
+from requorum.procedures import emptied
 from runbook import test_emptied_hosts as steps
 from tests.unit.builders import inventory, leaderless, name, names, peer, survey
 
@@ -58,3 +60,32 @@ def test_the_guard_starts_before_the_stop_command():
 
 def test_the_library_knows_the_step_that_learns():
     assert getattr(getattr(steps, joiners._LEARNING_FUNCTION), ATTRIBUTE).number == joiners.LEARNING_STEP
+
+
+@pytest.mark.parametrize(
+    ("url", "fits"), [(peer(1), True), ("https://moved:2380", True), ("https://queue:2382", False)]
+)
+def test_only_an_etcd_that_fits_the_cluster_is_fenced(monkeypatch, url, fits):
+    run = SimpleNamespace(survey=survey(leaderless(0), *EMPTIED), reached={name(0): leaderless(0)}, changes=True)
+    learned = SimpleNamespace(conf=SimpleNamespace(peer_urls=(url,)))
+    monkeypatch.setattr(emptied, "read_learned", lambda run, name: learned)
+    monkeypatch.setattr(emptied.fence, "fence_host", lambda facts: ["fence"])
+    applied = []
+
+    def attempt(changes):
+        applied.extend(changes)
+        return "stop here" if "fence" in changes else ""
+
+    trial = emptied.TrialStart(run, name(1))
+    trial.learn(SimpleNamespace(attempt=attempt))
+    trial.fence(SimpleNamespace(attempt=attempt))
+    assert ("fence" in applied) == fits
+    assert ("another application" in trial.obstacles[0]) != fits
+
+
+def test_the_guard_knows_a_host_that_no_member_lists():
+    host = EmptiedHost("returned", "", "", neighbours=("queue.service",))
+    variables = cluster_addresses.variables({name(0): leaderless(0), "returned": host}, "returned", "2001:db8::9")
+    addresses = set(variables["etcd_peer_addresses"].split())
+    assert {"returned:2380", "[2001:db8::9]:2380", peer(1).partition("//")[2]} <= addresses
+    assert variables["etcd_neighbours"] == "queue.service"
