@@ -108,7 +108,7 @@ def find_unrelated_units(found: Discovered, clues: Clues) -> list[str]:
         return []
     own = _with_scripts(found, Launcher("commands", "", start, ""), [Started(start)])
     text = f"{own.text}\n{clues.given.stop_command}"
-    runs_etcd_itself = is_member_command("", [own.text]) and not re.search(r"\b(systemctl|service)\b", text)
+    runs_etcd_itself = _runs_etcd(own.text) and not re.search(r"\b(systemctl|service)\b", text)
     units = []
     for unit in found.candidates:
         name = unit.name.removesuffix(".service")
@@ -119,9 +119,15 @@ def find_unrelated_units(found: Discovered, clues: Clues) -> list[str]:
         ):
             continue
         other = _from_unit(found, unit)
-        if is_member_command("", [other.text]) and set(other.launcher.files).isdisjoint(own.launcher.files):
+        starts_etcd = _runs_etcd(other.text) or unit.main_pid in found.processes
+        if starts_etcd and set(other.launcher.files).isdisjoint(own.launcher.files):
             units.append(unit.name)
     return units
+
+
+def _runs_etcd(text: str) -> bool:
+    """Return whether commands start a member. The program's name may include its version."""
+    return is_member_command("", [re.sub(r"\betcd[-_]?v?[0-9][0-9.]*(?=\s|$)", "etcd", text)])
 
 
 def without_processes_of(found: Discovered, units: Collection[str]) -> Discovered:

@@ -27,6 +27,7 @@ from requorum.facts.deployment.observation_commands import Started as Started
 from requorum.facts.deployment.observation_commands import find_redirections, find_unit
 from requorum.facts.deployment.start_command import check_start_command
 from requorum.facts.state.database import read_database
+from requorum.parsing.urls import host_of
 from requorum.problems import Problem
 from requorum.remote import Remote
 
@@ -141,6 +142,24 @@ def _may_be_member(
         return False
     known = listed | {url for peer in peers for url in peer.peer_urls}
     return not (urls and known) or not _list_ports(urls).isdisjoint(_list_ports(known))
+
+
+def find_strangers(confs: Mapping[str, EtcdConfig]) -> list[str]:
+    """Return the hosts whose observed etcd may be another application's, and that need a second look.
+
+    Another host lists a member at the same address with other ports, and the observed etcd does not list that host.
+    """
+    strangers = []
+    for name, conf in confs.items():
+        addresses = set(map(host_of, conf.peer_urls))
+        own_list = {url for _, url in conf.initial_cluster}
+        for other in confs.values() if launcher_of(conf) else ():
+            listed = {url for _, url in other.initial_cluster if host_of(url) in addresses}
+            has_other_ports = listed and _list_ports(listed).isdisjoint(_list_ports(conf.peer_urls))
+            if other is not conf and has_other_ports and own_list.isdisjoint(other.peer_urls):
+                strangers.append(name)
+                break
+    return strangers
 
 
 def _list_ports(urls: Collection[str]) -> set[str]:

@@ -27,6 +27,7 @@ from requorum.engine.survey.histories import find_unrelated, read_histories
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.engine.survey.nearby import read_nearby_data
+from requorum.engine.survey.observation import find_strangers
 from requorum.engine.survey.without_login import probe_quorum
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.config.observed import launcher_of
@@ -229,6 +230,10 @@ class Surveyor:
         attempts = self._readers.each(names, "facts", attempt)
         self.add_peers(attempts.values())
         incomplete = [name for name, result in attempts.items() if isinstance(result, UndiscoveredError | EmptiedHost)]
+        for name in find_strangers(self._peers):
+            del self._peers[name]
+            if name in attempts:
+                incomplete.append(name)
         if self._peers:
             attempts |= self._readers.each(incomplete, "facts", attempt)
         return attempts

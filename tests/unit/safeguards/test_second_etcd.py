@@ -180,18 +180,46 @@ class EmptiedRemoteWithQueue(RemoteWithQueue):
 
     def run(self, script, **options):
         if script.startswith("#: look for an etcd that keeps running"):
-            return fake_hosts.Result(script, int("etcd_neighbours=queue.service" in script), "", "", 1)
+            is_running = f"process={OTHER_PID}" in str(self._discover())
+            return fake_hosts.Result(script, int(not is_running or "=queue.service" in script), "", "", 1)
         return super().run(script, **options)
 
     def _answer(self, script):
         if script.startswith("#: search for etcd's data"):
+            if f"process={OTHER_PID}" not in str(self._discover()):
+                return "searched=yes\n"
             return "file=/srv/queue/member/wal/0000000000000000-0000000000000000.wal\nsearched=yes\n"
         return super()._answer(script)
 
 
-def test_an_emptied_host_does_not_take_its_settings_from_the_other_etcd(tmp_path, monkeypatch):
+@pytest.mark.parametrize("program", ["/usr/bin/etcd", "/opt/queue/etcd-v3.5"])
+def test_an_emptied_host_does_not_take_its_settings_from_the_other_etcd(program, tmp_path, monkeypatch):
+    monkeypatch.setitem(globals(), "OTHER_ARGV", [program, *OTHER_ARGV[1:]])
     monkeypatch.setitem(LAUNCHERS, "data-only", StartScript)
     keys = {"start_command": SCRIPT, "stop_command": "kill $(cat /run/etcd.pid)"}
     reached = survey("data-only", tmp_path, monkeypatch, EmptiedRemoteWithQueue, **keys)
     assert list(reached) == ["etcd-0"]
     assert (reached["etcd-0"].conf.data_dir, reached["etcd-0"].neighbours) == ("/var/lib/etcd", ("queue.service",))
+
+
+class RemoteWithQueueInSession(EmptiedRemoteWithQueue):
+    """Only on etcd-2, someone has started the other etcd by hand. No unit shows whose it is."""
+
+    def _discover(self):
+        *lines, end = FakeRemote._discover(self)
+        if self.name == "etcd-2":
+            lines.append(f"process={OTHER_PID} /user.slice/session-9.scope")
+        return [*lines, end]
+
+
+def test_an_etcd_that_the_other_members_do_not_list_is_not_taken_for_the_member(tmp_path, monkeypatch):
+    argv = [word.replace("//queue", "//etcd-2.peers") for word in OTHER_ARGV]
+    monkeypatch.setitem(globals(), "OTHER_ARGV", argv)
+    monkeypatch.setitem(LAUNCHERS, "data-only", StartScript)
+    monkeypatch.setattr(fake_hosts, "FakeRemote", RemoteWithQueueInSession)
+    keys = {"start_command": SCRIPT, "stop_command": "kill $(cat /run/etcd.pid)"}
+    result = FakeHosts("data-only", Situation(LOST_QUORUM, keys=keys), tmp_path, monkeypatch).recover()
+    assert result.plan is None
+    assert not result.advised
+    assert "settings-unknown" in str(result.errors)
+    assert "/srv/queue" not in str(result.errors)
