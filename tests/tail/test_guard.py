@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.changes.guard import EndGuard, StartGuard, TryStart
+from requorum.changes.guard import LAUNCH, EndGuard, StartGuard, TryStart
 from requorum.runtimes.data_only.changes import StartLauncher, TryFence
 from tests.unit.local_shell import LocalShell
 
@@ -191,6 +191,22 @@ await '[ ! -e /run/requorum-barrier ]'
 if grep -lz ^REQUORUM_TRIAL= /proc/[0-9]*/environ; then exit 1; fi
 is_unchanged
 """,
+    )
+
+
+def test_no_rule_is_left_if_the_barrier_ends_while_it_is_being_raised(run, tmp_path):
+    """That happens if etcd is already running. Each rule takes a while here."""
+    (tmp_path / "raise").write_text(f"{LAUNCH}raise_barrier lower_barrier")
+    run(
+        "",
+        """rules=$(ip rule)
+mkdir /run/bin
+printf '#!/bin/sh\\n[ "$3" != add ] || sleep 0.3\\nexec %s "$@"\\n' "$(type -P ip)" | install /dev/stdin /run/bin/ip
+PATH=/run/bin:$PATH bash raise
+await '[ ! -e /run/requorum-barrier ]'
+[ "$(ip rule)" = "$rules" ]
+""",
+        is_known=True,
     )
 
 

@@ -56,8 +56,10 @@ list_addresses() {  # prints the IP addresses of host $1
     fi
 }
 
-add_rules() {
+add_rules() {  # The lock keeps the detached process from lowering half a barrier, which would leave the rest for good.
     local endpoints endpoint address error
+    flock -w 10 9 || return 1
+    owns_barrier || return 0
     read -ra endpoints <<< "$etcd_client_addresses"
     for endpoint in "${endpoints[@]}"; do
         for address in $(list_addresses "${endpoint%:*}"); do
@@ -67,7 +69,7 @@ add_rules() {
             return 1
         done
     done
-}
+} 9< /run
 
 owns_barrier() {
     local owner
