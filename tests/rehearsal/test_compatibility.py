@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Callable
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
 import pytest
 import yaml
 
-from lab import Lab, kubernetes
+from lab import Lab, kubernetes, runit, wait
 from lab.writer import Write, read_all
 from requorum.audit.integrity.verify import Status
 from requorum.etcd.bump import MARGIN
 from tests.encrypted_backups import new_key
 from tests.rehearsal import data_only
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import firewall, healthy_with_writes, joins_later, stop, take_port
+from tests.rehearsal.hazards import firewall, healthy_with_writes, joins_later, reissue_certificates, stop, take_port
 from tests.rehearsal.kubeadm_clusters import VERSION, leftovers, process_ids
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
 from tests.rehearsal.meetings import remove_firewall
@@ -341,6 +342,59 @@ def test_a_data_only_recovery_that_the_release_began_is_aborted_or_resumed(
     killed = release.kill(lab, after="MoveAside")
     done = data_only.recover(lab, writes, verdict="unfinished")
     assert done.summary["recovery"] == killed.folder.name
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@sampled(since=EIGHTH)
+def test_a_trial_start_that_the_release_began_is_aborted_or_resumed(
+    labs: Labs, release: Release, tmp_path: Path
+) -> None:
+    """Under runit, the release leaves its guard on the emptied hosts, and later its copy of etcd's process."""
+    lab = labs(topology="supervisord")
+    for host in lab.hosts:
+        lab.run(host, runit.CONVERT)
+    lab.wait_healthy()
+    writes = written(lab, 50)
+    for host in lab.hosts[1:]:
+        lab.run(host, f"sv force-stop kv; rm -rf {lab.record.spec.data_dir_of(host)}/* /var/lib/requorum")
+    data_only.init(lab, tmp_path, "--start-command", runit.START, "--stop-command", runit.STOP)
+
+    # The trial itself comes after the point of no return, so only the guard can be rolled back.
+    release.kill(lab, after="StartGuard")
+    assert left_behind(lab)
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
+    wait.until(lambda: not left_behind(lab), "the guards have ended", 15)
+
+    killed = release.kill(lab, after="TryStart")
+    done = data_only.recover(lab, writes, verdict="unfinished")
+    assert done.summary["recovery"] == killed.folder.name
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@sampled(since=EIGHTH)
+def test_a_renewal_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
+    def hash_files() -> list[str]:
+        return [lab3.run(host, "cd /etc/etcd && sha256sum *.crt *.key").stdout for host in lab3.hosts]
+
+    writes = written(lab3, 20)
+    for host in ("etcd-0", "etcd-1", "etcd-2"):
+        reissue_certificates(lab3, host, ends=timedelta(days=10))
+    before = hash_files()
+
+    # The third change is before the installation of the new files, which is the seventh.
+    release.kill(lab3, "--renew-certificates", after="test_renew_certificates[etcd-0.example.com] change 3")
+    aborted = run(lab3, "--abort")
+    assert (aborted.exit, hash_files(), left_behind(lab3)) == (0, before, []), aborted.output
+
+    killed = release.kill(lab3, "--renew-certificates", after="test_renew_certificates[etcd-1.example.com] change 7")
+    interrupted = hash_files()
+    assert [new != old for new, old in zip(interrupted, before, strict=True)] == [True, True, False]
+    done = run(lab3)
+    assert (done.exit, done.summary["recovery"]) == (0, killed.folder.name), done.output
+    assert [new != old for new, old in zip(hash_files(), interrupted, strict=True)] == [False, False, True]
+    assert "certificate-expiring" not in run(lab3, "checks/").output
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
