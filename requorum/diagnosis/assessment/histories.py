@@ -50,8 +50,11 @@ class History:
 
     @property
     def best(self) -> HostFacts:
-        """The host whose data stands for the history."""
-        return min(self.hosts, key=is_damaged)
+        """The host whose data stands for the history. If all are damaged, it is the one with the newest database."""
+        for facts in self.hosts:
+            if not is_damaged(facts):
+                return facts
+        return max(self.hosts, key=revision_of)
 
     @property
     def voter(self) -> HostFacts | None:

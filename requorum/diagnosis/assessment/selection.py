@@ -15,7 +15,7 @@ from functools import partial
 from requorum.consent import LossKind, flags_for
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.choices import describe_choice
-from requorum.diagnosis.assessment.excess import has_more_writes
+from requorum.diagnosis.assessment.excess import has_more_writes, stored_index
 from requorum.diagnosis.assessment.histories import (
     History,
     find_contenders,
@@ -31,6 +31,7 @@ from requorum.diagnosis.assessment.origins import find_owner, forced_changes, is
 from requorum.diagnosis.lineage import own_id
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
 from requorum.diagnosis.wording import acceptance, command, lines, names_of, rerun_with
+from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
@@ -56,6 +57,11 @@ class Selection:
     @property
     def losing(self) -> list[str]:
         return [name for history, lacks in self.others if lacks.is_loss for name in history.names]
+
+    @property
+    def lost_keys(self) -> int:
+        """The most keys that are known to be lost with one of the other histories."""
+        return max((lacks.count for _, lacks in self.others), default=0)
 
     @property
     def bootstrapped(self) -> list[str]:
@@ -147,6 +153,13 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     keeping = partial(compare_histories, histories=histories, compare=means.compare)
     named = _find_named_history(inventory, histories)
     kept = named or _recommend(inventory, _find_originals(histories), keeping)
+
+    # A database without a WAL is in no history, but accepting the loss of the others would give it up too.
+    database = None if named else _find_newer_database(inventory, reached, kept)
+    if database:
+        kept = _find_history_of(database, histories) or kept
+        if database.name == inventory.consent.survivor_for(LossKind.ORIGINAL_DATA):
+            named = kept
     selection = keeping(kept)
 
     # These two questions are not asked again about data that was discarded earlier. Only its loss still counts.
@@ -161,13 +174,18 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     if not strangers and _is_decided(inventory, selection, is_named=named is not None, needs_choice=needs_choice):
         return selection
 
-    survivor = _propose_survivor(kept)
+    survivor = database.name if database else _propose_survivor(kept)
     if named and inventory.etcd.survivor:
         survivor = inventory.etcd.survivor
     flags = Decisions(survivor=survivor, replace=strangers)
     if selection.losing:
         flags |= flags_for(LossKind.OTHER_HISTORY, survivor)
     advice = _describe_recommendation(inventory, histories, keeping, kept, survivor)
+    if database:
+        advice = (
+            f"The recommended survivor is {survivor}. It has lost its WAL, but its database is at revision "
+            f"{database.db_only_revision} and can be salvaged."
+        )
     problem = ask_for_choice(selection, flags, "" if discarded else advice)
     return replace(selection, alternatives=_compare_alternatives(kept, histories, keeping), problems=(problem,))
 
@@ -230,6 +248,38 @@ def _find_named_history(inventory: Inventory, histories: Sequence[History]) -> H
         if history in originals and not history.is_copy:
             return history
         if inventory.consent.allows(LossKind.ORIGINAL_DATA) and not history.is_blank:
+            return history
+    return None
+
+
+def _find_newer_database(inventory: Inventory, reached: Sequence[HostFacts], history: History) -> HostFacts | None:
+    """Return the named or else the newest host that has only a database, if that has more data than a history."""
+    newer = []
+    for facts in reached:
+        is_available = facts.db_only_revision and not facts.machine.data_hidden
+        if is_available and _is_database_newer(facts, history.best):
+            newer.append(facts)
+    chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
+    return max(
+        newer, key=lambda facts: (facts.name == chosen, facts.db_only_revision, facts.db_only_index), default=None
+    )
+
+
+def _is_database_newer(facts: HostFacts, member: HostFacts) -> bool:
+    data = member.data
+    last_index = data.last[1] if data and data.last and not data.is_damaged else 0
+    if stored_index(member) < facts.db_only_index <= last_index:
+        return False  # The member's WAL has the entries that its database lacks.
+    if facts.db_only_revision != revision_of(member):
+        return facts.db_only_revision > revision_of(member)
+    return bool(find_lacking(member.keyless, facts.keyless))
+
+
+def _find_history_of(database: HostFacts, histories: Sequence[History]) -> History | None:
+    """Return a history whose members a database without a WAL lists. Their WALs may continue it."""
+    listed = database.keyless.member_ids if database.keyless else frozenset()
+    for history in _find_originals(histories):
+        if own_id(history.best) in listed and database.unrelated_to.isdisjoint(history.names):
             return history
     return None
 
@@ -354,7 +404,10 @@ def _recommend(inventory: Inventory, histories: Sequence[History], keeping: part
             return history
 
     # Every choice loses writes, so the operator has to decide. The revision only suggests where most was written.
-    wanted = [history for history in ranked if not _is_unwanted(inventory, history)] or ranked
+    # That is not enough to advise a salvage, which must also lose fewer keys than any other choice.
+    fewest = min(keeping(history).lost_keys for history in ranked)
+    choices = [*ranked, *(history for history in damaged if 0 < keeping(history).lost_keys < fewest)]
+    wanted = [history for history in choices if not _is_unwanted(inventory, history)] or ranked
     return max(
         wanted, key=lambda history: (revision_of(history.best), history.is_serving, -len(keeping(history).losing))
     )

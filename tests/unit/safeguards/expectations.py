@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from requorum.decisions import UNDECIDED
+from requorum.decisions import UNDECIDED, Decisions
 from tests.unit.safeguards.outcome import FakeCluster, Plan, Result
 from tests.unit.safeguards.situation import Data
 
@@ -58,6 +58,20 @@ def refuses_without_flags_to_paste(pattern: str) -> Expectation:
         result = cluster.recover()
         _require_error(result, pattern)
         assert not result.advised, result
+
+    return verify
+
+
+def recommends_no_other_survivor(name: str) -> Expectation:
+    """`recover` leaves the choice to the operator. If it recommends a survivor, it is this one, and that command works."""
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        _require_error(result, f"--survivor {name}")
+        assert result.advised.survivor in ("", name), result
+        result = cluster.recover(result.advised | Decisions(survivor=name, accept_loss=True))
+        assert result.plan, result
+        assert result.plan.revision == cluster.situation.member(name).data.revision(), result
 
     return verify
 

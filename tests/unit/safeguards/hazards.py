@@ -16,6 +16,7 @@ from tests.unit.safeguards.expectations import (
     never_loses,
     rebuilds_with,
     rebuilds_without_lost_members,
+    recommends_no_other_survivor,
     refuses,
     refuses_nothing,
     refuses_unless,
@@ -76,6 +77,11 @@ EMPTIED = failing(None)
 UNREACHABLE = Member(State.UNREACHABLE, CURRENT)
 HEALTHY = (serving(), serving(), serving())
 LOST_QUORUM = (leaderless(), EMPTIED, EMPTIED)
+BOOTSTRAPPED_BESIDE_DATABASE = (
+    serving(STARTED_WITHOUT_FILES),
+    failing(STARTED_WITHOUT_FILES),
+    serving(STARTED_WITHOUT_FILES),
+)
 NO_SCRIPT = "expected a command that runs etcd directly|does not run `k3s server` directly"
 """Requorum refuses every script in kubeadm's manifest, and in the unit of k3s."""
 NEWER_DATA = "damaged-member-ahead|survivor-behind|has writes that the serving cluster lacks"
@@ -315,8 +321,18 @@ WITHOUT_A_REVISION = (
 MIXED_DAMAGE = (
     Hazard(
         "the only whole database has bootstrapped with an emptied member",
-        Situation((serving(STARTED_WITHOUT_FILES), failing(STARTED_WITHOUT_FILES), serving(STARTED_WITHOUT_FILES))),
+        Situation(BOOTSTRAPPED_BESIDE_DATABASE),
         keeps_entries_of(PURGED),
+    ),
+    Hazard(
+        "damaged members have more data than a member that serves alone",
+        Situation((failing(STARTED_WITHOUT_FILES), failing(STARTED_WITHOUT_FILES), serving(OTHER_CLUSTER))),
+        recommends_no_other_survivor("etcd-0"),
+    ),
+    Hazard(
+        "a database without a WAL has more data than a member that serves alone",
+        Situation((stopped(without_wal(PURGED)), failing(STARTED_WITHOUT_FILES), serving(OTHER_CLUSTER))),
+        recommends_no_other_survivor("etcd-0"),
     ),
     Hazard(
         "only the member without a database has the newest member list",

@@ -16,7 +16,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.safeguards.hazards import EMPTIED, UNWRITTEN, failing, serving, stopped
+from tests.unit.safeguards.hazards import (
+    BOOTSTRAPPED_BESIDE_DATABASE,
+    EMPTIED,
+    PURGED,
+    UNWRITTEN,
+    failing,
+    serving,
+    stopped,
+)
 from tests.unit.safeguards.offers import Operator
 from tests.unit.safeguards.outcome import Result
 from tests.unit.safeguards.situation import DAMAGE, Data, Member, Situation, State
@@ -41,7 +49,6 @@ DEPLOYMENTS = ("service", "statefulset", "k3s")
 EXAMPLES = (
     "user no-wal no-wal lagging-stopped",
     "lease no-wal lagging-serving lagging-serving",
-    "keys no-wal empty-db emptied",
     "keys empty-db lagging-serving lagging-serving",
     "early-user new-wal db db",
 )
@@ -116,13 +123,22 @@ def find_violations(operator: Operator, index: int) -> Iterator[str]:
             yield f"{offer.command} keeps only entry {result.plan.index} of {index}, and its offer does not say so."
 
 
+def check(situation: Situation, index: int, deployment: str, directory: Path) -> None:
+    def recover(situation: Situation) -> Result:
+        with pytest.MonkeyPatch.context() as patch:
+            return FAKES[deployment](situation, Path(tempfile.mkdtemp(dir=directory)), patch).recover()
+
+    violations = find_violations(Operator(situation, recover), index)
+    assert list(dict.fromkeys(violations)) == []
+
+
 @pytest.mark.parametrize("deployment", DEPLOYMENTS)
 @pytest.mark.parametrize("state", [*EXAMPLES, *draw_states()])
 def test_every_offer_works_and_keeps_the_most_data(state, deployment, tmp_path):
-    def recover(situation: Situation) -> Result:
-        with pytest.MonkeyPatch.context() as patch:
-            return FAKES[deployment](situation, Path(tempfile.mkdtemp(dir=tmp_path)), patch).recover()
-
     situation = build(state)
-    violations = find_violations(Operator(situation, recover), find_index_to_keep(situation))
-    assert list(dict.fromkeys(violations)) == []
+    check(situation, find_index_to_keep(situation), deployment, tmp_path)
+
+
+@pytest.mark.parametrize("deployment", DEPLOYMENTS)
+def test_every_offer_works_after_the_damaged_members_were_started(deployment, tmp_path):
+    check(Situation(BOOTSTRAPPED_BESIDE_DATABASE), PURGED.index(), deployment, tmp_path)

@@ -86,3 +86,12 @@ def test_drawn_states(state):
 def test_a_member_that_cannot_start_has_the_last_users(kind, third):
     for find_violations in PROPERTIES:
         check(find_violations, f"{third} lagging {kind} PURGED {USERS}")
+
+
+@pytest.mark.parametrize("other", ["bootstrapped-alone+writes", "restored-alone+writes"])
+@pytest.mark.parametrize("options", ["", "PURGED"])
+def test_the_choice_of_a_history_does_not_pass_over_a_newer_database(other, options):
+    world = World(f"no-wal lagging:stopped {other} {options}")
+    outcome = follow(world, recover(world.state, UNDECIDED))
+    assert outcome.given.survivor == name_of(world.hosts[0])
+    assert outcome.salvages
