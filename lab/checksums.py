@@ -24,6 +24,7 @@ import shlex
 
 from lab.errors import LabError
 from lab.hosts import LabHosts
+from lab.layouts import MEMBER_PIDS
 from lab.parallel import in_parallel
 from lab.spec import IN_CONTAINERS, Host
 
@@ -67,7 +68,7 @@ export LC_ALL=C
 unit={unit} restarts_forever={restarts_forever}
 {inspect}
 places=({places} /usr/lib/systemd/system/"$unit".service{{,.d}})
-case $active$(pgrep -x etcd) in inactive|failed) live=(); places+=({data}) ;; *) live=({data}/member) ;; esac
+case $active$({members}) in inactive|failed) live=(); places+=({data}) ;; *) live=({data}/member) ;; esac
 found=()
 for place in "${{places[@]}}"; do [ -e "$place" ] && found+=("$place"); done
 # In the data directory of a running etcd, include what was moved aside but not the member's own files.
@@ -101,12 +102,13 @@ def of_host(lab: LabHosts, host: Host) -> dict[str, str]:
     if is_service:
         inspect, pid = _INSPECT_SERVICE, 'systemctl show --property=MainPID --value "$unit"'
     else:
-        inspect, pid = f"read -r active _ < <({lab.runtime_of(host).state})", "pidof etcd"
+        inspect, pid = f"read -r active _ < <({lab.runtime_of(host).state})", MEMBER_PIDS
     script = _SCRIPT.format(
         unit=host.layout.unit,
         restarts_forever="yes" if host.layout.restarts_forever else "",
         inspect=inspect,
         pid=pid,
+        members=MEMBER_PIDS,
         places=shlex.join(PLACES),
         data=data,
         waits=DEAF,

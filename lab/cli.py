@@ -55,6 +55,7 @@ def _up(arguments: argparse.Namespace) -> None:
         layout=arguments.layout,
         kubernetes=arguments.kubernetes,
         rhel7=arguments.rhel7,
+        past=arguments.past,
     )
     lab = Lab.up(wanted, say=_print)
     if wanted.topology == "statefulset":
@@ -231,6 +232,7 @@ def _rehearse(arguments: argparse.Namespace) -> int:
         masters=arguments.masters,
         kubernetes=arguments.kubernetes,
         rhel7=arguments.rhel7,
+        past=arguments.past,
     )
     if arguments.random is None:
         if arguments.keep:
@@ -298,6 +300,11 @@ def _parser() -> argparse.ArgumentParser:
     up.add_argument("--nodes", type=int, default=0, help=nodes)
     rhel7 = "hosts behave as RHEL 7 does: etcd 3.2, the RPM's unit, OpenSSL 1.0.2k, sed 4.2.2 and a fake of systemd 219"
     up.add_argument("--rhel7", action="store_true", help=rhel7)
+    past = (
+        "give the cluster a past: an intermediate CA, users, leases, purged WALs, a compaction, an earlier recovery, "
+        "backups, and another application's etcd on its hosts"
+    )
+    up.add_argument("--past", action="store_true", help=past)
     command("status", _status, "show all labs on this machine", takes_name=False)
     ssh = command("ssh", _ssh, "log in to a host, or run a command there")
     ssh.add_argument("host")
@@ -342,6 +349,7 @@ def _parser() -> argparse.ArgumentParser:
     rehearsal.add_argument("--masters", type=int, default=0, help=separate)
     rehearsal.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
     rehearsal.add_argument("--rhel7", action="store_true", help=rhel7)
+    rehearsal.add_argument("--past", action="store_true", help=past)
     rehearsal.add_argument(
         "--random", metavar="SEEDS", help="draw the cluster and its faults from seeds: 7, 1-60 or 3,10-12"
     )

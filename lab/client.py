@@ -12,13 +12,33 @@ import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlencode
 
+from lab import pki
 from lab.errors import LabError
 
 _GATEWAYS = ("/v3", "/v3beta", "/v3alpha")
 """etcd 3.5 serves only the first prefix, 3.2 only the last."""
 _ALL = base64.b64encode(b"\0").decode("ascii")
+_NEEDS_LOGIN = (
+    b"user name is empty",
+    b"invalid auth token",
+    b"revision of auth store is old",
+    b"permission denied",
+    b"user name not found",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    """A user of etcd."""
+
+    user: str
+    password: str
+
+
+ROOT = Login("root", "lab-root-password")
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,21 +54,39 @@ class KeyValue:
 class Client:
     """A persistent connection to one member. Not thread-safe."""
 
-    def __init__(self, address: str, secrets: Path | None, timeout: float = 5, *, check_name: bool = True) -> None:
-        """`secrets` contains `ca/ca.crt` and `client.{crt,key}`; None means no TLS. `timeout` is seconds per request.
+    def __init__(
+        self,
+        address: str,
+        secrets: Path | None,
+        timeout: float = 5,
+        *,
+        check_name: bool = True,
+        login: Login | None = None,
+        port: int = 2379,
+    ) -> None:
+        """Prepare the connection, which the first request opens.
 
-        Turn `check_name` off for a pod, whose certificate cannot name its address.
+        Args:
+            address: the member's address.
+            secrets: contains `ca/` and `client.{crt,key}`. The client trusts only the root of that CA. None means no TLS.
+            timeout: seconds per request.
+            check_name: turn it off for a pod, whose certificate cannot name its address.
+            login: the user as whom the client logs in when etcd refuses a request. Until then, the gateway may use
+                the common name of the member's own certificate as the user.
+            port: the member's client port.
         """
         self.address = address
+        self._endpoint = f"{address}:{port}"
+        self._login = login
         self._headers = {"Content-Type": "application/json"}
         self._gateway = _GATEWAYS[0]
         if secrets is None:
-            self._connection = http.client.HTTPConnection(address, 2379, timeout=timeout)
+            self._connection = http.client.HTTPConnection(address, port, timeout=timeout)
             return
-        context = ssl.create_default_context(cafile=str(secrets / "ca/ca.crt"))
+        context = ssl.create_default_context(cafile=str(pki.root_of(secrets / "ca")))
         context.check_hostname = check_name
         context.load_cert_chain(str(secrets / "client.crt"), str(secrets / "client.key"))
-        self._connection = http.client.HTTPSConnection(address, 2379, timeout=timeout, context=context)
+        self._connection = http.client.HTTPSConnection(address, port, timeout=timeout, context=context)
 
     def _post(self, path: str, body: dict[str, object]) -> dict[str, object]:
         """Send a request. A 404 means that the prefix is not served and nothing happened, so try the next prefix."""
@@ -58,11 +96,15 @@ class Client:
                 break
             self._gateway = gateway
             status, text = self._send(gateway + path, body)
+        is_refused = status != 200 and any(error in text for error in _NEEDS_LOGIN)
+        if self._login and is_refused and path != "/auth/authenticate":
+            self.log_in(self._login.user, self._login.password)
+            status, text = self._send(self._gateway + path, body)
         if status != 200:
-            raise LabError(f"{self.address}:2379{path}: {status} {text.decode(errors='replace').strip()}")
+            raise LabError(f"{self._endpoint}{path}: {status} {text.decode(errors='replace').strip()}")
         parsed = json.loads(text)
         if not isinstance(parsed, dict):
-            raise LabError(f"{self.address}:2379{path}: unexpected response {text[:200]!r}")
+            raise LabError(f"{self._endpoint}{path}: unexpected response {text[:200]!r}")
         return parsed
 
     def _send(self, path: str, body: dict[str, object]) -> tuple[int, bytes]:
@@ -75,12 +117,27 @@ class Client:
             return response.status, response.read()
         except (OSError, http.client.HTTPException) as error:
             self._connection.close()
-            raise LabError(f"{self.address}:2379{path}: {error or type(error).__name__}") from error
+            raise LabError(f"{self._endpoint}{path}: {error or type(error).__name__}") from error
+
+    def try_log_in(self, login: Login) -> bool:
+        """Log in, and return False if authentication is disabled or the password is wrong."""
+        try:
+            self.log_in(login.user, login.password)
+        except LabError as error:
+            if "authentication" not in str(error):
+                raise
+            return False
+        return True
 
     def log_in(self, user: str, password: str) -> None:
         """Send all further requests as this user. Logging in needs quorum."""
+        self._headers.pop("Authorization", None)
         response = self._post("/auth/authenticate", {"name": user, "password": password})
         self._headers["Authorization"] = str(response["token"])
+
+    def call(self, path: str, **fields: object) -> dict[str, Any]:
+        """Send any request of etcd's API, such as `/auth/user/list`, and return the response."""
+        return self._post(path, fields)
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
         """Write a key and return the acknowledged revision. After a LabError the write may or may not have happened."""
@@ -97,7 +154,7 @@ class Client:
         query = urlencode({"value": value, **({"ttl": ttl} if ttl else {})})
         status, text = self._request("PUT", f"/v2/keys{key}?{query}")
         if status not in (200, 201):
-            raise LabError(f"{self.address}:2379/v2/keys{key}: {status} {text.decode(errors='replace').strip()}")
+            raise LabError(f"{self._endpoint}/v2/keys{key}: {status} {text.decode(errors='replace').strip()}")
         return int(json.loads(text)["node"]["modifiedIndex"])
 
     def grant(self, seconds: int) -> int:
@@ -125,7 +182,7 @@ class Client:
             revision = revision or _revision(response)
             pairs = response.get("kvs", [])
             if not isinstance(pairs, list):
-                raise LabError(f"{self.address}:2379: unexpected response to a range request")
+                raise LabError(f"{self._endpoint}: unexpected response to a range request")
             for pair in pairs:
                 begin = base64.b64decode(pair["key"])
                 found[begin] = KeyValue(
@@ -171,7 +228,7 @@ class Client:
         """Return this member's member list as JSON strings, sorted by ID."""
         found = self._post("/cluster/member/list", {})["members"]
         if not isinstance(found, list):
-            raise LabError(f"{self.address}:2379: unexpected response to a member list")
+            raise LabError(f"{self._endpoint}: unexpected response to a member list")
         return [json.dumps(one, sort_keys=True) for one in sorted(found, key=lambda one: int(one["ID"]))]
 
     def close(self) -> None:

@@ -40,6 +40,7 @@ from lab import (
 )
 from lab.errors import LabError
 from lab.parallel import in_parallel
+from lab.past import hosts as past_on_hosts
 from lab.power import PoweredHosts
 from lab.spec import STACKED, WITH_ENGINE, Host, Spec
 from lab.state import WHOLE, Record
@@ -98,7 +99,8 @@ class Lab(PoweredHosts):
                 root = _build_root(spec, packages, say)
             with state.locked(state.MACHINE_LOCK, "the list of networks"):
                 among = network.KUBERNETES_NETWORKS if spec.kubernetes else network.NETWORKS
-                record = Record(spec=spec, network=network.free_number(state.networks(), among), root=str(root))
+                number = network.free_number(state.networks(), prebuilt.networks_of(spec, root, among))
+                record = Record(spec=spec, network=number, root=str(root))
                 record.save()
                 network.bridge_up(record)
             if spec.topology == "statefulset":
@@ -109,16 +111,18 @@ class Lab(PoweredHosts):
                 if spec.disk_mib:
                     disks.make(record.disk(host), spec.disk_mib)
             if idle:
-                pki.make_all(lab.secrets, lab.machines, spec.user, spec.ssh_port)
+                pki.make_all(lab.secrets, lab.machines, spec)
                 lab.reinstall_idle()
-            elif spec.kubernetes and prebuilt.adopt(record):
-                say(f"booting the cluster that kubeadm built earlier: {prebuilt.path_of(record)}")
+            elif prebuilt.applies_to(spec) and prebuilt.adopt(record):
+                say(f"booting the cluster that was built earlier: {prebuilt.path_of(record)}")
                 lab.restore(WHOLE)
             else:
                 lab._install(say)
                 lab.save(WHOLE)
-                if spec.kubernetes:
+                if prebuilt.applies_to(spec):
                     prebuilt.keep(record)
+            if spec.has_past_on_hosts and not idle:
+                past_on_hosts.back_up(lab)
             state.write_atomically(lab.inventory_path, inventory.text(record))
         return lab
 
@@ -132,7 +136,7 @@ class Lab(PoweredHosts):
     def _install(self, say: Callable[[str], None]) -> None:
         """Provision and boot the hosts of a new lab, and wait until everything on them is ready."""
         record, spec = self.record, self.record.spec
-        pki.make_all(self.secrets, self.machines, spec.user, spec.ssh_port)
+        pki.make_all(self.secrets, self.machines, spec)
         if record.masters:
             masters.make_certificates(self.secrets, record.masters)
         flannel.make_certificates(self.secrets, record.with_flannel)
@@ -162,6 +166,8 @@ class Lab(PoweredHosts):
         if spec.flannel:
             say("waiting for Flannel")
             flannel.begin(self)
+        if spec.has_past_on_hosts:
+            past_on_hosts.build(self, say)
 
     @classmethod
     def attach(cls, name: str = "lab") -> Lab:
@@ -201,6 +207,7 @@ class Lab(PoweredHosts):
             hosts: the hosts to act on.
             how: `dead`: power loss, stays off. `data`: power loss, boots with its data. `destroyed`: power loss, data
                 directory emptied, boots. `stopped`: etcd's unit stopped, or its manifest parked. `masked`: stopped and masked.
+                In a lab with a past, etcd stays stopped on a destroyed majority.
             reboot_survivor: the other hosts lose power as well, at the same instant, and boot with their data.
         """
         if how not in HOWS:
@@ -227,7 +234,9 @@ class Lab(PoweredHosts):
             for host in broken:
                 self.destroy_data(host)
         if how != "dead":
-            self.boot(*broken)
+            # An earlier recovery has set initial-cluster-state to `existing`, with which an emptied majority would rejoin.
+            is_held = how == "destroyed" and self.record.spec.past and len(broken) > len(self.hosts) // 2
+            saved.boot(self, broken, stopped=broken if is_held else ())
 
     def heal(self) -> None:
         """Bring all members back: with their present data if that suffices, else by restoring the state after `up`."""

@@ -100,7 +100,7 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File | Link]:
     own = secrets / host.short
     yield File(CONF.lstrip("/"), conf(record.hosts, host), 0o644)
     for name, source in (
-        ("flannel.etcd-ca.crt", secrets / "ca/ca.crt"),
+        ("flannel.etcd-ca.crt", pki.root_of(secrets / "ca")),
         ("flannel.etcd-client.crt", own / "flannel.crt"),
         ("flannel.etcd-client.key", own / "flannel.key"),
     ):

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from lab import machine, runtimes, wait
-from lab.client import Client
+from lab.client import ROOT, Client, Login
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.shell import Completed
@@ -75,14 +75,19 @@ class LabHosts:
         where = self.host(host)
         text = arguments[0] if len(arguments) == 1 else shlex.join(arguments)
         paths = where.certificates
-        tls = f"--cacert {paths.ca} --cert {paths.peer} --key {paths.peer_key}" if paths else ""
-        line = f"{self.runtime_of(where).etcdctl} --endpoints {where.client_url} {tls} {text}"
+        credentials = ""
+        if paths:
+            credentials = f"--cacert {paths.ca} --cert {paths.peer} --key {paths.peer_key}"
+        elif self.record.spec.requires_login:
+            credentials = f"--user {ROOT.user}:{ROOT.password}"
+        line = f"{self.runtime_of(where).etcdctl} --endpoints {where.client_url} {credentials} {text}"
         return self.run(where, line, timeout=timeout, check=check)
 
-    def client(self, host: str | Host, timeout: float = 5) -> Client:
-        """Return a client that connects to the host's member from this machine."""
+    def client(self, host: str | Host, timeout: float = 5, login: Login = ROOT) -> Client:
+        """Return a client that connects to the host's member from this machine. Only a lab with a past has logins."""
         where = self.host(host)
-        return Client(where.address, self.secrets if where.certificates else None, timeout)
+        secrets = self.secrets if where.certificates else None
+        return Client(where.address, secrets, timeout, login=login if self.record.spec.requires_login else None)
 
     def healthy(self, host: str | Host) -> bool:
         """Return whether the host's member serves a linearizable read."""

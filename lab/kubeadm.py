@@ -13,9 +13,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from lab import copies, kubelet, kubernetes, kubernetes_programs, state, wait
+from lab import copies, kubelet, kubernetes, kubernetes_programs, pki, state, wait
 from lab.errors import LabError
 from lab.power import PoweredHosts
+from lab.settings import SHORT_RETENTION
 from lab.spec import Host
 from lab.state import Record
 
@@ -77,6 +78,8 @@ def init_config(record: Record, tags: dict[str, str], token: str, key: str) -> l
     """Return the configuration of `kubeadm init`. `key` encrypts the certificates that the other hosts download."""
     first = record.control_planes[0]
     etcd: Document = {"local": {"imageTag": tags["etcd"]}}
+    if record.spec.has_past_on_hosts:
+        etcd["local"] |= _extra_arguments(record, SHORT_RETENTION)
     if first not in record.hosts:
         tls = kubelet.ETCD_CLIENT if record.hosts[0].certificates else {}
         etcd = {"external": {"endpoints": [host.client_url for host in record.hosts], **tls}}
@@ -163,6 +166,15 @@ def create(lab: PoweredHosts, say: Callable[[str], None]) -> None:
     for host in others:
         lab.run(host, f"sed -i 's/.* {kubelet.ENDPOINT}$/{host.address} {kubelet.ENDPOINT}/' /etc/hosts")
     _wait_for_mirror_pods(lab)
+    if record.spec.has_past_on_hosts and first in lab.hosts:
+        _append_chains(lab)
+
+
+def _append_chains(lab: PoweredHosts) -> None:
+    """Add the intermediate CA to the members' certificates, which kubeadm writes without it."""
+    chain = pki.chain_of(lab.secrets / "ca").decode("ascii")
+    for host in lab.hosts:
+        lab.run(host, "cd /etc/kubernetes/pki/etcd && tee --append server.crt peer.crt", stdin=chain)
 
 
 def _kubeadm(lab: PoweredHosts, host: Host, command: str, config: list[Document]) -> None:
@@ -182,7 +194,7 @@ def _fetch_credentials(lab: PoweredHosts, host: Host) -> None:
     names = {"certificate-authority": "ca.crt", "client-certificate": "admin.crt", "client-key": "admin.key"}
     for field, name in names.items():
         (directory / name).write_bytes(base64.b64decode(fields[field]))
-    if host in lab.hosts:
+    if host in lab.hosts and not lab.record.spec.has_past_on_hosts:  # With a past, the CA is the lab's own.
         for source, target in (("ca", "ca/ca"), ("healthcheck-client", "client")):
             for suffix in ("crt", "key"):
                 content = lab.run(host, f"cat /etc/kubernetes/pki/etcd/{source}.{suffix}").stdout

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from lab import kubernetes_programs
+from lab import kubernetes_programs, pki
 from lab.docker import File, Link
 from lab.spec import Host
 from lab.state import Record
@@ -98,5 +98,9 @@ def files(record: Record, host: Host, secrets: Path) -> Iterator[File | Link]:
         yield File(f"usr/lib/systemd/system/{unit}", text, 0o644)
         yield Link(f"etc/systemd/system/multi-user.target.wants/{unit}", f"/usr/lib/systemd/system/{unit}")
     if host in record.control_planes and host not in record.hosts and record.hosts[0].certificates:
-        for path, source in zip(ETCD_CLIENT.values(), ("ca/ca.crt", "client.crt", "client.key"), strict=True):
-            yield File(path.lstrip("/"), (secrets / source).read_bytes(), 0o600)
+        sources = (pki.root_of(secrets / "ca"), secrets / "client.crt", secrets / "client.key")
+        for path, source in zip(ETCD_CLIENT.values(), sources, strict=True):
+            yield File(path.lstrip("/"), source.read_bytes(), 0o600)
+    if host == record.hosts[0] and record.spec.has_past_on_hosts:  # kubeadm uses a CA that it finds
+        yield File("etc/kubernetes/pki/etcd/ca.crt", pki.bundle_of(secrets / "ca"), 0o644)
+        yield File("etc/kubernetes/pki/etcd/ca.key", (secrets / "ca/ca.key").read_bytes(), 0o600)

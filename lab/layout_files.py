@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from lab import compose, docker_run, etcd_files, layouts, podman, supervisord
-from lab.settings import Files, Settings, take, text, variable, variables
+from lab.settings import CHEAP_LOGINS, SHORT_RETENTION, Files, Settings, take, text, variable, variables
 from lab.spec import Host, Spec
 
 
 def files(spec: Spec, hosts: tuple[Host, ...], host: Host, changes: Settings | None = None) -> Files:
     """Return the files that carry a host's settings, with `changes`. The `debian` layout keeps the package's unit."""
     changes = changes or {}
+    if spec.has_past_on_hosts:
+        changes = SHORT_RETENTION | changes
+    if spec.requires_login and spec.release != "bullseye" and spec.etcd != "3.2":
+        changes = CHEAP_LOGINS | changes
     if host.layout_name == layouts.DEFAULT:
         replaced = tuple(f"{variable(flag)}=" for flag in changes)
         lines = [line for line in etcd_files.conf(spec, hosts, host).splitlines() if not line.startswith(replaced)]

@@ -32,6 +32,8 @@ GENERATED_UNITS = "/run/systemd/generator"
 PACKAGE_UNITS = "/lib/systemd/system"
 PACKAGE_PROGRAMS = "/usr/bin"
 DEBIAN_DATA_DIR = "/var/lib/etcd/default"
+MEMBER_PIDS = "pgrep --exact --euid root,etcd --runstates D,R,S,T,t etcd"
+"""A command that prints the PID of a host's member. Another application's etcd runs as another user."""
 
 
 @dataclass(frozen=True, slots=True)

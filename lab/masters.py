@@ -158,7 +158,7 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File]:
     for place in (f"{FOLDER}/admin.kubeconfig", "root/.kube/config"):
         yield File(place, pki.kubeconfig(host, secrets), 0o600)
     for name, source in (
-        ("master.etcd-ca.crt", secrets / "ca/ca.crt"),
+        ("master.etcd-ca.crt", pki.root_of(secrets / "ca")),
         ("master.etcd-client.crt", own / "etcd-client.crt"),
         ("master.etcd-client.key", own / "etcd-client.key"),
         ("ca.crt", secrets / "master-ca/ca.crt"),

@@ -10,6 +10,7 @@ the namespace and the cable, and the host sets its own address.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from pathlib import Path
 
 from lab.errors import LabError
@@ -22,8 +23,8 @@ KUBERNETES_NETWORKS = range(101, 255)
 """Other labs rarely get this far, so a prebuilt cluster usually finds its network free."""
 
 
-def free_number(taken: set[int], among: range = NETWORKS) -> int:
-    """Return the lowest N not in `taken` for which neither a bridge rqlabN nor a route into 10.213.N.0/24 exists."""
+def free_number(taken: set[int], among: Iterable[int] = NETWORKS) -> int:
+    """Return the first N not in `taken` for which neither a bridge rqlabN nor a route into 10.213.N.0/24 exists."""
     listed = json.loads(run(["ip", "-4", "-j", "route", "show", "table", "all"]).stdout)
     routes = {str(route.get("dst", "")) for route in listed}
     for number in among:

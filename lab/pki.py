@@ -2,7 +2,8 @@
 
 The certificates follow OpenShift 3.11, roles/etcd/tasks/certificates. The CN is the host name, and the SANs are its
 address and name. Server and peer certificates have both extended key usages and last 1825 days. The CA is called
-etcd-signer@<epoch> and is on the first host.
+etcd-signer@<epoch> and is on the first host. In a cluster with a past, it is an intermediate CA, and the key of its
+root is on no host.
 """
 
 from __future__ import annotations
@@ -15,30 +16,57 @@ from pathlib import Path
 
 from lab import layouts
 from lab.shell import run
-from lab.spec import Host
+from lab.spec import Host, Spec
 
 DAYS = "1825"
 
 _REQUEST = "[req]\ndistinguished_name = name\n[name]\n"
-_CA_EXTENSIONS = (
-    _REQUEST + "[v3]\nbasicConstraints = critical,CA:TRUE\nkeyUsage = critical,keyCertSign,cRLSign\n"
-    "subjectKeyIdentifier = hash\n"
+_CA_USAGE = (
+    "basicConstraints = critical,CA:TRUE\nkeyUsage = critical,keyCertSign,cRLSign\nsubjectKeyIdentifier = hash\n"
 )
+_CA_EXTENSIONS = f"{_REQUEST}[v3]\n{_CA_USAGE}"
 
 
-def make_ca(directory: Path) -> None:
-    """Create `ca.key` and `ca.crt` in `directory`."""
+def make_ca(directory: Path, *, is_intermediate: bool = False) -> None:
+    """Create `ca.key` and `ca.crt` in `directory`. An intermediate CA gets a root of its own, in `root/` below it."""
     directory.mkdir(parents=True, exist_ok=True)
     config = directory / "make-ca.cnf"
     config.write_text(_CA_EXTENSIONS, encoding="ascii")
-    made = ["-keyout", str(directory / "ca.key"), "-out", str(directory / "ca.crt")]
-    subject = ["-subj", f"/CN=etcd-signer@{int(time.time())}", "-config", str(config), "-extensions", "v3"]
-    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-sha256", "-days", DAYS, *subject, *made])
+    name = f"etcd-signer@{int(time.time())}"
+    if is_intermediate:
+        root = directory / "root"
+        root.mkdir()
+        _make_self_signed(root, "Example Root CA", config)
+        _issue(root, directory / "ca", 1, f"/CN={name}", _CA_USAGE)
+    else:
+        _make_self_signed(directory, name, config)
     config.unlink()
 
 
+def _make_self_signed(directory: Path, name: str, config: Path) -> None:
+    made = ["-keyout", str(directory / "ca.key"), "-out", str(directory / "ca.crt")]
+    subject = ["-subj", f"/CN={name}", "-config", str(config), "-extensions", "v3"]
+    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-sha256", "-days", DAYS, *subject, *made])
+
+
+def root_of(ca: Path) -> Path:
+    """Return the root certificate of the CA in this directory. It is all that a client trusts."""
+    root = ca / "root/ca.crt"
+    return root if root.exists() else ca / "ca.crt"
+
+
+def chain_of(ca: Path) -> bytes:
+    """Return what follows a certificate of this CA in its file: the intermediate CA, if there is one."""
+    return (ca / "ca.crt").read_bytes() if (ca / "root").exists() else b""
+
+
+def bundle_of(ca: Path) -> bytes:
+    """Return the content of a member's trusted CA file: any intermediate CA, and then the root."""
+    return chain_of(ca) + root_of(ca).read_bytes()
+
+
 def make_certificate(ca: Path, target: Path, serial: int, common_name: str, names: str, usage: str) -> None:
-    """Create `<target>.key` and `<target>.crt`, signed by the CA in `ca`.
+    """Create `<target>.key` and `<target>.crt`, signed by the CA in `ca`. The certificate's chain follows it.
 
     Args:
         ca: directory of the CA.
@@ -48,12 +76,21 @@ def make_certificate(ca: Path, target: Path, serial: int, common_name: str, name
         names: subjectAltName in openssl syntax, such as `IP:192.0.2.1,DNS:m1.example.com`; empty for none.
         usage: extendedKeyUsage in openssl syntax.
     """
-    request, extensions = target.with_suffix(".csr"), target.with_suffix(".ext")
     text = f"basicConstraints = CA:FALSE\nkeyUsage = digitalSignature,keyEncipherment\nextendedKeyUsage = {usage}\n"
-    extensions.write_text(text + (f"subjectAltName = {names}\n" if names else ""), encoding="ascii")
+    if names:
+        text += f"subjectAltName = {names}\n"
+    _issue(ca, target, serial, f"/CN={common_name}" if common_name else "/O=lab", text)
+    with target.with_suffix(".crt").open("ab") as file:
+        file.write(chain_of(ca))
+
+
+def _issue(ca: Path, target: Path, serial: int, subject: str, text: str) -> None:
+    """Create a key and its certificate. `text` has the extensions, in openssl syntax."""
+    request = target.with_suffix(".csr")
+    extensions = target.with_suffix(".ext")
+    extensions.write_text(text, encoding="ascii")
     config = target.with_suffix(".cnf")
     config.write_text(_REQUEST, encoding="ascii")
-    subject = f"/CN={common_name}" if common_name else "/O=lab"
     asked = ["-subj", subject, "-config", str(config), "-out", str(request)]
     key = ["-newkey", "rsa:2048", "-nodes", "-keyout", str(target.with_suffix(".key"))]
     run(["openssl", "req", "-new", "-sha256", *key, *asked])
@@ -64,7 +101,7 @@ def make_certificate(ca: Path, target: Path, serial: int, common_name: str, name
         path.unlink()
 
 
-def make_all(directory: Path, hosts: tuple[Host, ...], ssh_user: str, ssh_port: int) -> None:
+def make_all(directory: Path, hosts: tuple[Host, ...], spec: Spec) -> None:
     """Create all keys and certificates of a lab in `directory` (mode 0700).
 
     The result is `ca/`, `<short>/server.*`, `<short>/peer.*`, `<short>/ssh_host_ed25519_key*`,
@@ -73,7 +110,9 @@ def make_all(directory: Path, hosts: tuple[Host, ...], ssh_user: str, ssh_port: 
     directory.mkdir(parents=True, exist_ok=True)
     directory.chmod(0o700)
     ca = directory / "ca"
-    make_ca(ca)
+    make_ca(ca, is_intermediate=spec.has_past_on_hosts)
+    # With authentication, etcd's JSON gateway rejects a client certificate that has a common name.
+    client_name = "" if spec.requires_login else "lab-client"
     with ThreadPoolExecutor(max_workers=2) as pool:
         waiting = []
         for host in hosts:
@@ -86,15 +125,15 @@ def make_all(directory: Path, hosts: tuple[Host, ...], ssh_user: str, ssh_port: 
                 serial = 16 + 2 * host.index + offset
                 waiting.append(pool.submit(make_certificate, ca, own / kind, serial, host.name, names, usage))
             waiting.append(pool.submit(_make_ssh_key, own / "ssh_host_ed25519_key", f"root@{host.short}"))
-        waiting.append(pool.submit(make_certificate, ca, directory / "client", 8, "lab-client", "", "clientAuth"))
-        waiting.append(pool.submit(_make_ssh_key, directory / "id_ed25519", f"{ssh_user}@lab"))
+        waiting.append(pool.submit(make_certificate, ca, directory / "client", 8, client_name, "", "clientAuth"))
+        waiting.append(pool.submit(_make_ssh_key, directory / "id_ed25519", f"{spec.user}@lab"))
         for one in waiting:
             one.result()
     lines = []
     for host in hosts:
         kind, key = (directory / host.short / "ssh_host_ed25519_key.pub").read_text(encoding="ascii").split()[:2]
         where = [host.address, host.name, host.short]
-        shown = [f"[{name}]:{ssh_port}" if ssh_port != 22 else name for name in where]
+        shown = [f"[{name}]:{spec.ssh_port}" if spec.ssh_port != 22 else name for name in where]
         lines.append(f"{','.join(shown)} {kind} {key}\n")
     (directory / "known_hosts").write_text("".join(lines), encoding="ascii")
 

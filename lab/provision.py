@@ -20,6 +20,7 @@ from lab import (
     layout_files,
     layouts,
     masters,
+    pki,
     pods,
     rhel7,
     runtimes,
@@ -197,7 +198,9 @@ def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates
     own = secrets / host.short
     if tls := host.certificates:
         disk.directory(disk.resolve(os.path.dirname(tls.ca)), 0o700, etcd)
-        sources = {tls.ca: secrets / "ca/ca.crt", tls.server: own / "server.crt", tls.server_key: own / "server.key"}
+        if certificates:
+            disk.write(disk.resolve(tls.ca), pki.bundle_of(secrets / "ca"), 0o600, etcd)
+        sources = {tls.server: own / "server.crt", tls.server_key: own / "server.key"}
         sources |= {tls.peer: own / "peer.crt", tls.peer_key: own / "peer.key"}
         for path, source in sources.items() if certificates else ():
             disk.write(disk.resolve(path), source.read_bytes(), 0o600, etcd)

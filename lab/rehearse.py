@@ -15,6 +15,7 @@ from lab.cluster import Lab
 from lab.errors import LabError
 from lab.spec import Host, Spec
 from lab.statefulset import demo
+from lab.witness import OnHosts, Witness, watch
 
 NAME = "rehearsal"
 """The default lab name. An existing lab with this name is treated as left over from a killed rehearsal."""
@@ -126,6 +127,8 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     wait.until(lambda: not writer.differences(lab), "every member has the written keys", within=30)
     say(f"\n{len(acknowledged)} of {KEYS} writes were acknowledged.")
 
+    witness = Witness(OnHosts(lab)) if lab.record.spec.past else None
+
     # kubeadm's last host lists all members. Emptied, it would rejoin the first and bring the quorum back.
     survivor = lab.hosts[-1 if lab.record.spec.topology == "kubeadm" else 0]
     lost = [host for host in lab.hosts if host != survivor]
@@ -138,7 +141,7 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     if lab.record.spec.has_own_etcd:  # to try an untested version is the purpose of such a rehearsal
         arguments.append("--allow-untested-version")
     say(f"\n$ pytest {' '.join(arguments)}")
-    code = _run([sys.executable, "-m", "pytest", *arguments])
+    code = watch(witness, arguments, lambda: _run([sys.executable, "-m", "pytest", *arguments]))
     if code != 0:
         say(f"\nThe runbook ended with exit code {code}: see its last lines above.")
         return code

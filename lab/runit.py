@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from lab import supervisord
+from lab import layouts, supervisord
 
 PACKAGE = "runit"
 START = "sv up kv"
 STOP = "sv down kv"
 
 CONVERT = rf"""set -e
-process=/proc/$(pidof etcd)
+process=/proc/$({layouts.MEMBER_PIDS})
 mkdir -p /etc/sv/kv/env /etc/service && cd /etc/sv/kv
 tr '\0' '\n' < $process/cmdline > command
 tr '\0' '\n' < $process/environ | sed -n 's/^\(ETCD_\w*\)=/\1 /p' | while read -r name value; do echo "$value" > env/$name; done

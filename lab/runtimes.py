@@ -12,9 +12,8 @@ from pathlib import Path
 from lab import compose, docker, docker_run, images, kubelet, kubernetes_programs, layouts, podman, pods, supervisord
 from lab.spec import STACKED, Host, Spec
 
-_WAIT_FOR_EXIT = (
-    "for _ in {1..400}; do pidof etcd > /dev/null || exit 0; sleep 0.1; done; echo etcd still runs >&2; exit 1"
-)
+_IS_RUNNING = f"{layouts.MEMBER_PIDS} > /dev/null"
+_WAIT_FOR_EXIT = f"for _ in {{1..400}}; do {_IS_RUNNING} || exit 0; sleep 0.1; done; echo etcd still runs >&2; exit 1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,8 +145,8 @@ _MANIFEST, _PARKED = f"/{pods.FOLDER}/etcd.yaml", f"/{pods.STOPPED}/etcd.yaml"
 
 def _pod_state(manifest: str) -> str:
     return (
-        f"if [ ! -e {manifest} ]; then pidof etcd > /dev/null && echo active without a manifest || echo inactive; "
-        "elif pidof etcd > /dev/null; then echo active; else echo activating; fi"
+        f"if [ ! -e {manifest} ]; then {_IS_RUNNING} && echo active without a manifest || echo inactive; "
+        f"elif {_IS_RUNNING}; then echo active; else echo activating; fi"
     )
 
 
@@ -171,10 +170,10 @@ _KUBEADM_MANIFEST, _KUBEADM_PARKED = f"{kubelet.MANIFESTS}/etcd.yaml", "/etc/kub
 KUBEADM = Runtime(
     what=f"static pod {_KUBEADM_MANIFEST}",
     stop=f"if [ -e {_KUBEADM_MANIFEST} ]; then mv {_KUBEADM_MANIFEST} {_KUBEADM_PARKED}; fi; "
-    f"systemctl try-restart kubelet; pidof etcd | xargs -r kill; {_WAIT_FOR_EXIT}",
+    f"systemctl try-restart kubelet; {layouts.MEMBER_PIDS} | xargs -r kill; {_WAIT_FOR_EXIT}",
     mask="",
     start=f"if [ -e {_KUBEADM_PARKED} ]; then mv {_KUBEADM_PARKED} {_KUBEADM_MANIFEST}; fi; "
-    "if pidof etcd > /dev/null; then systemctl start kubelet; else systemctl restart kubelet; fi",
+    f"if {_IS_RUNNING}; then systemctl start kubelet; else systemctl restart kubelet; fi",
     state=_pod_state(_KUBEADM_MANIFEST),
     wants="",
     wants_points_at="",

@@ -1,4 +1,4 @@
-"""Save and restore lab states: a copy of every host's disk at one instant, and which hosts were on.
+"""Save and restore lab states: a copy of every host's disk at one instant, which hosts were on, and any backups.
 
 All hosts are frozen while their disks are copied. A state is therefore what a power loss at that instant would leave,
 except that unsynced writes are kept too.
@@ -70,11 +70,18 @@ def save(lab: PoweredHosts, name: str) -> None:
     finally:
         for host in frozen:
             cgroups.freeze(machine.group(record, host), False)
+    save_backups(lab, part)
     text = json.dumps({host.short: asdict(one) for host, one in hosts.items()}, indent=1)
     state.write_atomically(part / "state.json", text + "\n")
     if target.exists():
         shutil.rmtree(target)
     part.rename(target)
+
+
+def save_backups(lab: PoweredHosts, target: Path) -> None:
+    """Copy the lab's backups, if it has any, into the directory of a saved state."""
+    if lab.record.backups.exists():
+        shutil.copytree(lab.record.backups, target / "backups")
 
 
 def restore(lab: PoweredHosts, name: str) -> None:
@@ -94,6 +101,9 @@ def restore(lab: PoweredHosts, name: str) -> None:
     inotify.require(sum(one.powered for one in hosts.values()) - sum(map(lab.is_on, lab.machines)))
     machine.cut_power(record, lab.machines)
     in_parallel(lambda host: copies.restore_host(record, host, source), lab.machines)
+    if (source / "backups").exists():
+        shutil.rmtree(record.backups, ignore_errors=True)
+        shutil.copytree(source / "backups", record.backups)
     first = [host for host, one in hosts.items() if one.powered and not one.empty]
     second = [host for host, one in hosts.items() if one.powered and one.empty]
     stopped = [host for host, one in hosts.items() if one.stopped]
@@ -144,4 +154,6 @@ def look(lab: PoweredHosts, host: Host) -> Saved:
     wal = lab.record.upper(host) / lab.record.spec.data_dir_of(host).strip("/") / "member/wal"
     empty = not any(wal.glob("*.wal")) if wal.is_dir() else True
     stopped = active in ("inactive", "failed") and not empty
+    if lab.record.spec.past and active == "inactive":  # Started, an emptied member of such a lab would rejoin.
+        stopped = True
     return Saved(powered=True, stopped=stopped, empty=empty, healthy=healthy, api_ready=api_ready)

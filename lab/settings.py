@@ -11,6 +11,11 @@ Settings = dict[str, str]
 Files = dict[str, str]
 """Texts by absolute path."""
 
+SHORT_RETENTION = {"snapshot-count": "100", "max-wals": "1"}
+"""With these, a member saves Raft snapshots and purges its WAL as a real one does after weeks."""
+CHEAP_LOGINS = {"bcrypt-cost": "4"}
+"""With etcd's default, logins take a third of a rehearsal's CPU time. The setting exists from etcd 3.4 on."""
+
 
 def variable(flag: str) -> str:
     """Return the name of the environment variable for a flag."""

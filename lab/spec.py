@@ -53,7 +53,7 @@ SYSTEM = (
     "sys", "tmp", "usr",
 )  # fmt: skip
 """Top-level directories that cannot hold etcd's data: system directories, those that a reboot empties, and /backup."""
-OTHERS_DATA = ("apt", "dbus", "docker", "dpkg", "misc", "pam", "private", "requorum", "systemd", "ucf")
+OTHERS_DATA = ("apt", "dbus", "docker", "dpkg", "etcd-queue", "misc", "pam", "private", "requorum", "systemd", "ucf")
 """Directories in /var/lib that belong to other software."""
 LEAST_DISK_MIB = 768
 """etcd allocates two 64 MiB WAL segments at each start, and a backup needs twice the size of the data."""
@@ -96,6 +96,7 @@ class Spec:
             Kubernetes, the default of `release` is KUBERNETES_RELEASE.
         rhel7: the hosts behave as RHEL 7 does (`lab.rhel7`). The default of `etcd` is then 3.2, and that of
             `exec_start` is `rhel`.
+        past: the cluster has a past, which `lab.past` describes. It combines with every other field.
     """
 
     name: str = "lab"
@@ -117,6 +118,7 @@ class Spec:
     layout: str = layouts.DEFAULT
     kubernetes: str = ""
     rhel7: bool = False
+    past: bool = False
 
     def __post_init__(self) -> None:
         """Apply the defaults that depend on other fields."""
@@ -147,6 +149,16 @@ class Spec:
     def has_standins(self) -> bool:
         """Whether the hosts need the fakes even in the `external` topology."""
         return self.flannel or (self.masters > 0 and not self.kubernetes)
+
+    @property
+    def has_past_on_hosts(self) -> bool:
+        """Whether the etcd of the hosts has a past. In the `statefulset` topology, the StatefulSet has it instead."""
+        return self.past and self.topology != "statefulset"
+
+    @property
+    def requires_login(self) -> bool:
+        """Whether authentication is enabled. The API servers of Kubernetes and OpenShift use etcd without it."""
+        return self.past and not (self.kubernetes or self.masters or self.topology in ON_MASTERS)
 
     @property
     def has_own_etcd(self) -> bool:

@@ -127,6 +127,11 @@ class Record:
         """This machine's address on the bridge."""
         return f"10.213.{self.network}.1"
 
+    @property
+    def backups(self) -> Path:
+        """The directory on this machine with the backups of a cluster that has a past."""
+        return self.directory / "backups"
+
     def saved_state(self, name: str) -> Path:
         """Return the directory of a saved state."""
         return self.directory / "states" / name

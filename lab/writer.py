@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from itertools import cycle
@@ -15,13 +16,14 @@ from pathlib import Path
 
 from lab import wait
 from lab.client import Client, KeyValue
-from lab.cluster import Lab
 from lab.errors import LabError
+from lab.hosts import LabHosts
 from lab.parallel import in_parallel
 from lab.spec import Host
 
 CATCH_UP = 10.0
 """Seconds that a member gets to catch up with the others."""
+VALUE = re.compile(rb"value \d+ [0-9a-f]{16}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +40,9 @@ class Write:
 class Writer:
     """A client that writes to the members in turn and records each result."""
 
-    def __init__(self, lab: Lab, path: Path, hosts: Iterable[str | Host] | None = None, timeout: float = 5) -> None:
+    def __init__(
+        self, lab: LabHosts, path: Path, hosts: Iterable[str | Host] | None = None, timeout: float = 5
+    ) -> None:
         """Append records to the JSON-lines file `path`. Write to `hosts` (default: all), with `timeout` in seconds."""
         self.path = path
         wanted = lab.hosts if hosts is None else tuple(map(lab.host, hosts))
@@ -52,18 +56,11 @@ class Writer:
         with open(self.path, "a", encoding="utf-8") as stream:
             for _ in range(count):
                 number, self._next = self._next, self._next + 1
-                one = self._write(f"{prefix}{number:06d}", f"value {number} {os.urandom(8).hex()}")
+                one = write_numbered(next(self._turn), prefix, number)
                 stream.write(json.dumps(asdict(one)) + "\n")
                 stream.flush()
                 done.append(one)
         return done
-
-    def _write(self, key: str, value: str) -> Write:
-        client = next(self._turn)
-        try:
-            return Write(key, value, client.put(key.encode(), value.encode()), client.address)
-        except LabError as error:
-            return Write(key, value, None, client.address, str(error))
 
     def close(self) -> None:
         """Close all connections."""
@@ -71,12 +68,22 @@ class Writer:
             client.close()
 
 
+def write_numbered(client: Client, prefix: str, number: int) -> Write:
+    """Write one key, with a value that no other write has. `VALUE` matches that value."""
+    key = f"{prefix}{number:06d}"
+    value = f"value {number} {os.urandom(8).hex()}"
+    try:
+        return Write(key, value, client.put(key.encode(), value.encode()), client.address)
+    except LabError as error:
+        return Write(key, value, None, client.address, str(error))
+
+
 def read(path: Path) -> list[Write]:
     """Return the writes recorded in a JSON-lines file."""
     return [Write(**json.loads(line)) for line in path.read_text(encoding="utf-8").splitlines()]
 
 
-def read_all(lab: Lab, host: str | Host) -> dict[bytes, KeyValue]:
+def read_all(lab: LabHosts, host: str | Host) -> dict[bytes, KeyValue]:
     """Return all keys of the member on `host` (see `Client.read_all`)."""
     client = lab.client(host)
     try:
@@ -98,7 +105,7 @@ def missing(writes: Iterable[Write], held: dict[bytes, KeyValue]) -> list[str]:
     return wrong
 
 
-def differences(lab: Lab, hosts: Iterable[str | Host] | None = None) -> list[str]:
+def differences(lab: LabHosts, hosts: Iterable[str | Host] | None = None) -> list[str]:
     """Compare the members' keys, values and revisions, and describe each difference.
 
     Other clients may write meanwhile, so all members are read at the highest revision that any of them has at the

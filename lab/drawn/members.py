@@ -19,6 +19,7 @@ from lab.cluster import Lab
 from lab.drawn.outside import AGENT
 from lab.drawn.situation import Situation
 from lab.errors import LabError
+from lab.layouts import MEMBER_PIDS
 from lab.parallel import in_parallel
 from lab.settings import Settings, flags
 from lab.shell import run
@@ -85,7 +86,7 @@ class Members:
 
     def is_running(self, host: Host) -> bool:
         """Return whether the host has an etcd process."""
-        return self.lab.run(host, "pgrep -x etcd", check=False).returncode == 0
+        return self.lab.run(host, MEMBER_PIDS, check=False).returncode == 0
 
     def is_serving(self, host: Host) -> bool:
         """Return whether a voter serves a linearizable read on its main address, or a learner has a leader."""
@@ -146,7 +147,7 @@ class Members:
         """Stop the member, and kill it after a second: a leader whose peers stop too would keep trying to hand over."""
         unit = BY_HAND if host in self._by_hand else host.layout.unit
         stop = f"timeout 1 systemctl stop {unit} || {{ systemctl kill --signal KILL {unit}; systemctl stop {unit}; }}"
-        self.lab.run(host, f"{stop}; systemctl reset-failed {unit}; ! pidof etcd")
+        self.lab.run(host, f"{stop}; systemctl reset-failed {unit}; ! {MEMBER_PIDS}")
         if host in self._by_hand:
             self.lab.run(host, f"rm -rf {self.data}/fixtures")  # the certificates of peer-auto-tls
             self._by_hand.remove(host)

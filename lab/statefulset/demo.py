@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from lab.cluster import Lab
@@ -15,6 +16,8 @@ from lab.statefulset.etcd import Etcd
 from lab.statefulset.load import writing
 from lab.statefulset.namespace import Namespace
 from lab.statefulset.options import Options
+from lab.statefulset.past import InStatefulSet
+from lab.witness import Witness, watch
 
 NAMESPACE = "demo"
 
@@ -23,7 +26,8 @@ def provide(lab: Lab) -> Etcd:
     """Deploy the lab's StatefulSet unless it exists, and return it. Its members take the nodes in turn."""
     members = lab.record.spec.members
     nodes = lab.record.kubelets
-    options = Options(members, nodes=tuple(nodes[member % len(nodes)].short for member in range(members)))
+    placement = tuple(nodes[member % len(nodes)].short for member in range(members))
+    options = Options(members, nodes=placement, past=lab.record.spec.past)
     namespace = Namespace(lab, NAMESPACE)
     if not namespace.request("GET", f"/api/v1/namespaces?fieldSelector=metadata.name%3D{NAMESPACE}")["items"]:
         return deploy(Namespace.create(lab, NAMESPACE), options)
@@ -54,6 +58,7 @@ def break_and_recover(lab: Lab, say: Callable[[str], None], run: Callable[[list[
     """
     etcd = provide(lab)
     before = etcd.fill(keys=200)
+    witness = Witness(InStatefulSet(etcd)) if etcd.options.past else None
     say(f"\n{len(before)} keys were written to the StatefulSet {NAMESPACE}/etcd.")
     faults.empty_volume(etcd, 2)
     etcd.wait_down(2)
@@ -65,7 +70,7 @@ def break_and_recover(lab: Lab, say: Callable[[str], None], run: Callable[[list[
     with writing(etcd) as load:
         for command in (init, recover):
             say(f"\n$ {shlex.join(command)}")
-            code = run([sys.executable, "-m", *command], etcd.namespace.environment)
+            code = watch(witness, command, partial(run, [sys.executable, "-m", *command], etcd.namespace.environment))
             if code != 0:
                 say(f"\n{command[0]} ended with exit code {code}: see its last lines above.")
                 return code

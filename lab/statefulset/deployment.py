@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from lab import pki
 from lab.shell import run
-from lab.statefulset import bitnami, images, manifests, plain
+from lab.statefulset import bitnami, images, manifests, past, plain
 from lab.statefulset.etcd import Etcd
 from lab.statefulset.manifests import Manifest
 from lab.statefulset.namespace import Namespace, document
@@ -26,6 +26,9 @@ def deploy(namespace: Namespace, options: Options, edit: Callable[[Manifest], ob
     else:
         manifest = bitnami.render(options, image, namespace.name)
         _add_secret(namespace, bitnami.JWT_KEY, run(["openssl", "genrsa", "2048"]).stdout)
+    if options.past:
+        past.add_settings(manifest)
+        past.add_other_etcd(namespace)
     if edit:
         edit(manifest)
     if options.password:
@@ -39,26 +42,29 @@ def deploy(namespace: Namespace, options: Options, edit: Callable[[Manifest], ob
     parallel = manifest.statefulset | {"spec": manifest.spec | {"podManagementPolicy": "Parallel"}}
     namespace.add(*manifest.others, parallel)
     if options.password and options.flavour == "plain":
-        _enable_authentication(Etcd(namespace, replace(options, password=False)))
+        _enable_authentication(Etcd(namespace, replace(options, password=False, past=False)))
     etcd = Etcd(namespace, options)
     etcd.wait_whole()
     if manifest.statefulset != parallel:
         namespace.admin("delete", "statefulset", "etcd", "--cascade=orphan")
         namespace.add(manifest.statefulset)
         namespace.admin("rollout", "status", "statefulset/etcd")
+    if options.past:
+        past.build(etcd)
     return etcd
 
 
 def add_certificates(namespace: Namespace, options: Options) -> None:
     """Create the members' Secret and the lab's client certificate. The members' certificate does not name localhost."""
     directory = namespace.directory
-    pki.make_ca(directory / "ca")
+    pki.make_ca(directory / "ca", is_intermediate=options.past)
     names = f"DNS:*.{options.layout.service},DNS:*.{options.domain(namespace.name)}"
     pki.make_certificate(directory / "ca", directory / "member", 1, "etcd", names, "serverAuth,clientAuth")
     # With authentication, etcd's JSON gateway rejects a client certificate that has a common name.
     pki.make_certificate(directory / "ca", directory / "client", 2, "", "", "clientAuth")
-    sources = {"ca.crt": "ca/ca.crt", "cert.pem": "member.crt", "key.pem": "member.key"}
+    sources = {"cert.pem": "member.crt", "key.pem": "member.key"}
     files = {name: (directory / source).read_text(encoding="ascii") for name, source in sources.items()}
+    files["ca.crt"] = pki.bundle_of(directory / "ca").decode("ascii")
     namespace.add(document("v1", "Secret", manifests.TLS_SECRET, stringData=files))
 
 

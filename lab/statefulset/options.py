@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from lab.client import ROOT
 from lab.errors import LabError
 
 FLAVOURS = ("plain", "bitnami-old", "bitnami-new")
-PASSWORD = "lab-root-password"
+PASSWORD = ROOT.password
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +40,7 @@ class Options:
         disaster_recovery: the chart's `disasterRecovery.enabled`. `Etcd.save_periodic_snapshot` replaces its CronJob.
         volume_mib: the size of volumes that can be filled. With 0, they share this machine's disk.
         nodes: the node of each member, such as `("cp-0", "cp-0", "node-0")`. By default the scheduler chooses.
+        past: the cluster has a past, which `lab.past` describes. That turns on `password` and `tls`.
     """
 
     members: int = 3
@@ -49,9 +51,13 @@ class Options:
     disaster_recovery: bool = False
     volume_mib: int = 0
     nodes: tuple[str, ...] = ()
+    past: bool = False
 
     def __post_init__(self) -> None:
         """Raise LabError for options that cannot be deployed."""
+        if self.past:
+            object.__setattr__(self, "password", True)
+            object.__setattr__(self, "tls", True)
         if self.flavour not in FLAVOURS:
             raise LabError(f"flavour {self.flavour!r}: must be one of {', '.join(FLAVOURS)}")
         if self.disaster_recovery and self.flavour == "plain":

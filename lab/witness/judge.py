@@ -1,0 +1,259 @@
+"""The rules by which a witness judges a run.
+
+1. No acknowledged write, user, role or lease is lost, and no deleted user returns, unless the operator has consented.
+2. A cluster that serves does not stop for longer than the run has announced, and its members serve afterwards.
+3. The other application's etcd is not touched.
+4. A backup is not removed if it has keys that exist nowhere else.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import re
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from lab import wait, writer
+from lab.errors import LabError
+from lab.witness.load import Acknowledged, Load
+from lab.witness.looks import Accounts, Look, look_at_members
+from lab.witness.scene import Scene
+from lab.writer import Write
+
+ELECTION_SECONDS = 12
+"""The longest pause that a run need not announce: two elections with the lab's longest timeout, and a lost request."""
+RESTART_SECONDS = 60
+"""The longest pause of a run that has said that writes will pause."""
+
+_ANNOUNCES_STOP = re.compile(
+    r"Restore: [^:]+ etcd will be stopped there|The cluster will be stopped|Stop: Every member"
+)
+_ANNOUNCES_PAUSE = re.compile(r"[Ww]rites (will|may) pause|can interrupt writes")
+_CONSENT = ("--accept-loss", "--restore")
+_SETTLE_SECONDS = 20
+
+
+class WitnessError(LabError):
+    """A run has broken a rule. The message has one line for each fault."""
+
+
+@dataclass
+class Run:
+    """One command of the operator. Whoever runs it sets `exit` and `output`. A killed run has a negative exit code."""
+
+    arguments: Sequence[str]
+    exit: int = 0
+    output: str = ""
+
+    @property
+    def claims_success(self) -> bool:
+        """Whether the run says that the cluster works. An abort only returns to the outage."""
+        return self.exit == 0 and not {"abort", "--abort"} & set(self.arguments)
+
+    @property
+    def claimed_members(self) -> int:
+        """How many members serve, according to the run."""
+        if not self.claims_success:
+            return 0
+        counts = re.findall(r"(\d+) of \d+ members are healthy", self.output)
+        return int(counts[-1]) if counts else 1
+
+    @property
+    def has_consent(self) -> bool:
+        """Whether the operator has agreed to lose writes."""
+        return any(argument.partition("=")[0] in _CONSENT for argument in self.arguments)
+
+    @property
+    def announced_pause(self) -> float:
+        """The seconds for which the run may stop the writes, by its own words."""
+        text = " ".join(self.output.split())
+        if _ANNOUNCES_STOP.search(text):
+            return math.inf
+        if _ANNOUNCES_PAUSE.search(text):
+            return RESTART_SECONDS
+        return ELECTION_SECONDS
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """The time between two acknowledged writes, or after the last."""
+
+    seconds: float
+    start: float
+
+
+class Witness:
+    """Remembers what a cluster has acknowledged, through any number of runs."""
+
+    def __init__(self, scene: Scene) -> None:
+        """Take the first look. Raises LabError unless the cluster serves."""
+        self.scene = scene
+        self._load = Load()
+        self._has_consent = False
+        self._past: list[Write] = []
+        self._own: list[Acknowledged] = []
+        self._past_accounts: Accounts = {}
+        self._accounts: Accounts = {}
+        self._held: set[bytes] = set()
+        self._ever_held: set[bytes] = set()
+        self.start_again()
+
+    def start_again(self) -> None:
+        """Expect what the cluster has now. Call this after a loss or a change of users that is not Requorum's doing."""
+        looks = self._wait_for([], at_least=1)
+        if not looks:
+            raise LabError("the witness cannot begin, because no member serves")
+        look = next(iter(looks.values()))
+        self._past = [
+            Write(key.decode(), stored.value.decode(), stored.mod_revision, "the cluster")
+            for key, stored in look.keys.items()
+        ]
+        self._own = []
+        self._past_accounts = look.accounts
+        self._accounts = look.accounts
+        self._note_values([look])
+
+    def note_accounts(self) -> None:
+        """Expect the users, roles and leases that the cluster has now. A consent covers the changes since the past."""
+        self._accounts = next(iter(look_at_members(self.scene).values())).accounts
+
+    @contextmanager
+    def watching(self, arguments: Sequence[str]) -> Iterator[Run]:
+        """Watch the run that the block carries out.
+
+        Raises:
+            WitnessError: the run has broken a rule.
+        """
+        run = Run(arguments)
+        before = look_at_members(self.scene)
+        other_etcd = self.scene.describe_other_etcd()
+        backups = _read_backups(self.scene.list_backups())
+        with self._load.writing(self.scene) as acknowledged:
+            began = time.monotonic()
+            yield run
+            ended = time.monotonic()
+        pause = find_longest_pause([entry.time for entry in acknowledged], ended)
+        # A killed run may have stopped a member that it was about to start.
+        must_serve = list(before) if run.exit >= 0 else []
+        after = self._wait_for(must_serve, at_least=run.claimed_members)
+
+        faults = list(_judge_service(run, pause, must_serve, after))
+        stopped_at = max(began, pause.start) if before else began
+        faults += self._judge_data(run, stopped_at, acknowledged, before, after)
+        faults += _judge_other_etcd(other_etcd, self.scene.describe_other_etcd())
+        faults += self._judge_backups(backups)
+        print(f"witness: {len(acknowledged)} writes were acknowledged, with a longest pause of {pause.seconds:.1f} s.")
+        if faults:
+            raise WitnessError("\n  ".join(["the witness objects:", *faults]) + f"\nThe run printed:\n{run.output}")
+
+    def _wait_for(self, members: Sequence[str], at_least: int) -> dict[str, Look]:
+        """Look at the members once these serve and there are enough, or when it is clear that they do not."""
+        looks: dict[str, Look] = {}
+
+        def all_serve() -> bool:
+            nonlocal looks
+            looks = look_at_members(self.scene)
+            return looks.keys() >= set(members) and len(looks) >= at_least
+
+        with suppress(LabError):
+            wait.until(all_serve, "the members serve", _SETTLE_SECONDS, every=0.5)
+        return looks
+
+    def _judge_data(
+        self,
+        run: Run,
+        stopped_at: float,
+        acknowledged: list[Acknowledged],
+        before: dict[str, Look],
+        after: dict[str, Look],
+    ) -> list[str]:
+        # Until a run says that it has succeeded, it is not to blame for a member that lacked data before.
+        blameless = set()
+        if not run.claims_success:
+            blameless = {member for member, look in before.items() if self._find_losses(look)}
+        self._own += acknowledged
+        # Requorum remembers a consent until the recovery ends. It never covers the past, which every backup has.
+        self._has_consent |= run.has_consent
+        if self._has_consent and after:
+            self._forgive(next(iter(after.values())), stopped_at)
+        if run.exit == 0:
+            self._has_consent = False
+        if after:
+            self._note_values(after.values())
+
+        faults = []
+        for member in sorted(after.keys() - blameless):
+            losses = self._find_losses(after[member])
+            if losses:
+                faults.append(f"{member} has lost data in {len(losses)} places, such as {'; '.join(losses[:3])}")
+        return faults
+
+    def _note_values(self, looks: Iterable[Look]) -> None:
+        self._held = {stored.value for look in looks for stored in look.keys.values()}
+        self._ever_held |= self._held
+
+    def _forgive(self, look: Look, stopped_at: float) -> None:
+        """Forget the lost writes that were acknowledged before the cluster stopped. Its later writes must stay."""
+        self._own = [entry for entry in self._own if entry.time > stopped_at or entry.write.key.encode() in look.keys]
+        if look.accounts == self._past_accounts:
+            self._accounts = look.accounts
+
+    def _find_losses(self, look: Look) -> list[str]:
+        losses = []
+        for name in sorted(self._accounts.keys() | look.accounts.keys()):
+            expected = self._accounts.get(name, "absent")
+            found = look.accounts.get(name, "absent")
+            if found != expected:
+                losses.append(f"{name}: it was {expected}, and is now {found}")
+        return losses + writer.missing([*self._past, *(entry.write for entry in self._own)], look.keys)
+
+    def _judge_backups(self, before: dict[Path, set[bytes]]) -> Iterator[str]:
+        after = _read_backups(self.scene.list_backups())
+        elsewhere = self._held.union(*after.values())
+        for path, values in before.items():
+            # An old backup also has values that clients replaced before the witness began.
+            if only_there := (values & self._ever_held) - elsewhere:
+                yield f"the backup {path} is gone, and {len(only_there)} of its keys exist nowhere else"
+
+
+def watch(witness: Witness | None, arguments: Sequence[str], run: Callable[[], int]) -> int:
+    """Call `run` under the witness, if there is one, and return its exit code. The run is taken to announce no pause."""
+    if witness is None:
+        return run()
+    with witness.watching(arguments) as watched:
+        watched.exit = run()
+    return watched.exit
+
+
+def find_longest_pause(times: Sequence[float], ended: float) -> Pause:
+    """Return the longest pause after the first of these acknowledgements. Before that, the cluster did not serve."""
+    longest = Pause(0, ended)
+    for earlier, later in itertools.pairwise(sorted([*times, ended])):
+        if later - earlier > longest.seconds:
+            longest = Pause(later - earlier, earlier)
+    return longest
+
+
+def _judge_service(run: Run, pause: Pause, must_serve: Sequence[str], after: dict[str, Look]) -> Iterator[str]:
+    if pause.seconds > run.announced_pause:
+        yield f"writes stopped for {pause.seconds:.0f} s, and the run had announced at most {run.announced_pause} s"
+    for member in must_serve:
+        if member not in after:
+            yield f"{member} served the witness before the run, and no longer does"
+    if len(after) < run.claimed_members:
+        yield f"the run has succeeded with {run.claimed_members} members, but {len(after)} serve the witness"
+
+
+def _judge_other_etcd(before: dict[str, str], after: dict[str, str]) -> Iterator[str]:
+    for name, description in before.items():
+        if after.get(name, description) != description:
+            yield f"the other etcd was touched: {name} was {description!r}, and is now {after[name]!r}"
+
+
+def _read_backups(paths: Iterable[Path]) -> dict[Path, set[bytes]]:
+    """Return the values in each database. Each write has a value of its own, so the file need not be parsed."""
+    return {path: set(writer.VALUE.findall(path.read_bytes())) for path in paths}

@@ -1,0 +1,178 @@
+"""Each rule of the witness can fail. The cluster is a fake here; tests/rehearsal/test_witness.py uses real ones."""
+
+from __future__ import annotations
+
+import math
+import threading
+from types import SimpleNamespace
+
+import pytest
+
+from lab import LabError
+from lab.client import KeyValue
+from lab.witness import Run, Witness, WitnessError, judge, load
+from requorum.procedures.restart_order import PAUSE_NOTICE
+
+OLD_KEY = b"/shop/old"
+OLD_VALUE = b"value 1 0123456789abcdef"
+
+
+class FakeCluster:
+    """A scene whose members share one store. It is also the client of each member."""
+
+    def __init__(self, directory):
+        self.keys = {OLD_KEY: KeyValue(OLD_VALUE, 1, 1, 1)}
+        self.users = ["root", "shop"]
+        self.down = set()
+        self.other_etcd = {"the process": "7"}
+        self.directory = directory
+        self.revision = 1
+        self.lock = threading.Lock()
+        self.address = "fake"
+
+    def list_members(self):
+        return ["etcd-0", "etcd-1"]
+
+    def connect(self, member, login, timeout):
+        if member in self.down:
+            raise LabError("certificate verify failed")
+        return self
+
+    def describe_other_etcd(self):
+        return dict(self.other_etcd)
+
+    def list_backups(self):
+        return list(self.directory.glob("*.db"))
+
+    def healthy(self):
+        return True
+
+    def put(self, key, value):
+        with self.lock:
+            self.revision += 1
+            self.keys[key] = KeyValue(value, self.revision, self.revision, 1)
+            return self.revision
+
+    def read_all(self, prefix):
+        return {key: value for key, value in self.keys.items() if key.startswith(prefix)}
+
+    def call(self, path, **fields):
+        answers = {
+            "/auth/user/list": {"users": self.users},
+            "/auth/user/get": {},
+            "/auth/role/list": {},
+            "/kv/lease/timetolive": {"TTL": "9"},
+        }
+        return answers[path]
+
+    def try_log_in(self, login):
+        return True
+
+    def close(self):
+        pass
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    monkeypatch.setattr(judge, "_SETTLE_SECONDS", -1)
+    monkeypatch.setattr(load, "_INTERVAL", 600)  # Each member gets one write, before the run.
+    return FakeCluster(tmp_path)
+
+
+def watch(witness, act, *arguments, exit=0, output=""):
+    with witness.watching(arguments) as run:
+        act()
+        run.exit = exit
+        run.output = output
+
+
+def lose_own_writes(cluster):
+    cluster.keys = {OLD_KEY: cluster.keys[OLD_KEY]}
+
+
+def test_a_harmless_run_passes(cluster):
+    watch(Witness(cluster), lambda: None)
+    assert len(cluster.keys) == 3
+
+
+@pytest.mark.parametrize("exit", [0, 1, -9])
+def test_an_acknowledged_write_is_lost(cluster, exit):
+    with pytest.raises(WitnessError, match=r"/witness/000000: acknowledged at revision \d by fake, but missing"):
+        watch(Witness(cluster), lambda: lose_own_writes(cluster), exit=exit)
+
+
+@pytest.mark.parametrize(("users", "fault"), [(["root"], "user shop"), (["root", "shop", "leaver"], "user leaver")])
+@pytest.mark.parametrize("arguments", [(), ("--accept-loss",)])
+def test_a_user_of_the_past_is_lost_or_returns(cluster, users, fault, arguments):
+    with pytest.raises(WitnessError, match=fault):
+        watch(Witness(cluster), lambda: setattr(cluster, "users", users), *arguments)
+
+
+def test_a_consent_lasts_until_the_recovery_ends(cluster):
+    witness = Witness(cluster)
+    watch(witness, lambda: None, "--accept-loss", exit=-9)
+    watch(witness, lambda: lose_own_writes(cluster))
+    with pytest.raises(WitnessError, match="but missing"):
+        watch(witness, lambda: lose_own_writes(cluster))
+
+
+def test_no_consent_covers_the_past(cluster):
+    with pytest.raises(WitnessError, match="/shop/old"):
+        watch(Witness(cluster), cluster.keys.clear, "--restore", "backup")
+
+
+def test_a_member_no_longer_serves(cluster):
+    with pytest.raises(WitnessError, match="etcd-1 served the witness before the run"):
+        watch(Witness(cluster), lambda: cluster.down.add("etcd-1"))
+
+
+def test_a_success_without_a_cluster(cluster):
+    witness = Witness(cluster)
+    cluster.down = {"etcd-0", "etcd-1"}
+    watch(witness, lambda: None, "--abort")
+    with pytest.raises(WitnessError, match="succeeded with 1 members, but 0 serve"):
+        watch(witness, lambda: None)
+    with pytest.raises(WitnessError, match="succeeded with 2 members, but 1 serve"):
+        watch(witness, lambda: cluster.down.remove("etcd-0"), output="RECOVERED 2 of 2 members are healthy.")
+
+
+def test_a_pause_must_be_announced(cluster, monkeypatch):
+    clock = SimpleNamespace(now=0)
+    clock.monotonic = lambda: clock.now
+    monkeypatch.setattr(judge, "time", clock)
+    monkeypatch.setattr(load, "time", clock)
+
+    def pause():
+        clock.now += 30
+
+    witness = Witness(cluster)
+    watch(witness, pause, output=PAUSE_NOTICE)
+    with pytest.raises(WitnessError, match="writes stopped for 30 s"):
+        watch(witness, pause)
+
+
+def test_the_outage_before_the_first_write_is_no_pause():
+    assert judge.find_longest_pause([100, 101, 105], ended=106) == judge.Pause(4, 101)
+    assert judge.find_longest_pause([], ended=106).seconds == 0
+
+
+def test_only_a_stop_of_the_whole_cluster_allows_any_pause():
+    assert Run((), output="Restore: a, b. etcd will be\n stopped there.").announced_pause == math.inf
+    assert Run((), output="Fence: a. etcd will stay stopped there.").announced_pause == judge.ELECTION_SECONDS
+
+
+def test_the_other_etcd_is_restarted(cluster):
+    with pytest.raises(WitnessError, match="the other etcd was touched: the process was '7'"):
+        watch(Witness(cluster), lambda: cluster.other_etcd.update({"the process": "8"}))
+
+
+def test_a_backup_may_be_removed_only_while_its_keys_exist_elsewhere(cluster, tmp_path):
+    first, second = tmp_path / "first.db", tmp_path / "second.db"
+    for path in (first, second):
+        path.write_bytes(b"\0" + OLD_VALUE + b"\0")
+    witness = Witness(cluster)
+    cluster.keys.clear()
+    witness.start_again()
+    watch(witness, first.unlink)
+    with pytest.raises(WitnessError, match=r"second\.db is gone, and 1 of its keys exist nowhere else"):
+        watch(witness, second.unlink)
