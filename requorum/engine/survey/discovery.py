@@ -15,10 +15,16 @@ from requorum.etcd.config.observed import RECORD, launcher_of
 from requorum.facts.containers.docker import DOCKER, Container
 from requorum.facts.deployment import companions, compose_members, config_files, discovery, foreign, member_container
 from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unknown_launcher
+from requorum.facts.deployment.discovery_errors import (
+    DiscoveryError,
+    UnreadFileError,
+    advise_commands,
+    unknown_launcher,
+)
 from requorum.facts.deployment.launcher_questions import all_containers, ask, first_questions, podman_containers
 from requorum.facts.deployment.offline import find_data_dir
 from requorum.facts.deployment.resolve import (
+    SET_UNIT,
     Deployment,
     OpaqueUnitError,
     find_neighbour_data,
@@ -29,6 +35,7 @@ from requorum.facts.deployment.resolve import (
     member_launches,
     passes_usual_file,
 )
+from requorum.facts.deployment.runtime import KUBELET
 from requorum.inventory.model import EtcdHost, Launching
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError
@@ -109,12 +116,44 @@ def _find_deployment(
     if needs_launcher and (deployment := _discover_launcher(name, remote, found, clues, observed)):
         return deployment
     try:
-        return _with_files(name, remote, found, lambda known: interpret(name, known, clues.unit))
+        deployment = _with_files(name, remote, found, lambda known: interpret(name, known, clues.unit))
     except OpaqueUnitError as error:
         clues = replace(clues, opaque_unit=error.unit)
+    else:
+        _refuse(_check_rivals(name, remote, found, clues, deployment))
+        return deployment
     if deployment := _discover_launcher(name, remote, found, clues, observed):
         return deployment
     raise unknown_launcher(name, f"Requorum cannot follow {clues.opaque_unit} to etcd.")
+
+
+def _check_rivals(
+    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, deployment: Deployment
+) -> Problem | None:
+    """Return the refusal if nobody has named the unit, and it may as well belong to another application.
+
+    The member may then be a plain container or a program of supervisord, even one that has stopped.
+    """
+    conf = deployment.conf
+    if clues.unit or conf is None or deployment.unit in (DOCKER, KUBELET) or found.is_run_by_platform:
+        return None
+    if any(unit.is_fenced for unit in found.candidates):  # A recovery that has begun must be able to end.
+        return None
+    if found.has_supervisord:
+        files = _read(name, remote, config_files.command([], first_questions(found)), config_files.parse)
+        found = replace(found, files=found.files | files)
+    rivals = _with_files(name, remote, found, lambda known: launchers.find_rivals(known, clues, conf))
+    if not rivals:
+        return None
+    summary = (
+        f"etcd is both a unit ({deployment.unit}; member {conf.name}, data in {conf.data_dir}) "
+        f"and {' and '.join(rivals)}."
+    )
+    units = " ".join(f"For {rival}, the unit is {unit}." for rival, unit in rivals.items() if unit)
+    remedy = " ".join(filter(None, ("Choose the one that belongs to this cluster.", units, SET_UNIT)))
+    if not all(rivals.values()):
+        remedy += f"\n{advise_commands()}"
+    return Problem("unit-ambiguous", name, summary, remedy)
 
 
 def _has_definition(found: Discovered, unit: str) -> bool:

@@ -18,12 +18,13 @@ from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.config.observed import Launcher
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
-from requorum.facts.containers.docker import DOCKER, Container, is_member_command
+from requorum.facts.containers.docker import DOCKER, Container, is_member_command, members
 from requorum.facts.deployment import foreign, supervisord
 from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery import MEMBER_NAME, Candidate, Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError, advise_commands, unknown_launcher
 from requorum.facts.deployment.launcher_questions import answers_about, read_scripts, script_paths, unit_commands
+from requorum.facts.deployment.offline import find_data_dir
 from requorum.facts.deployment.resolve import is_opaque, require_data_on_host
 from requorum.facts.deployment.runtime import PROXIES, SERVICE
 from requorum.facts.deployment.supervisord import Program
@@ -174,6 +175,19 @@ def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
     return chosen
 
 
+def find_rivals(found: Discovered, clues: Clues, conf: EtcdConfig) -> dict[str, str]:
+    """Return what else starts an etcd beside a unit with these settings. Each maps to the unit that selects it, if any."""
+    rivals = {program.phrase: program.daemon.unit for program in _member_programs(found, clues)}
+    if conf.launch and conf.launch.image:  # The unit's own container cannot always be told from another.
+        return rivals
+    for container in members(found.containers, found.processes.values()):
+        # With the member's data directory, it is an earlier definition of the same member.
+        has_other_data = find_data_dir(container.created) != conf.data_dir
+        if has_other_data and not (container.stays_stopped or container.name.startswith("k8s_")):
+            rivals[f"the Docker container {container.name}"] = DOCKER
+    return rivals
+
+
 def _require_podman_asked(host: str, found: Discovered) -> None:
     if error := found.files.answers.get("podman-error"):
         summary = f"Podman's storage mentions etcd, but Podman does not list its containers: {error.splitlines()[-1]}"
@@ -298,7 +312,7 @@ def _member_programs(found: Discovered, clues: Clues) -> list[Program]:
     )
     running = answers_about(found.files, "program").values()
     earlier = [launcher.name for launcher in clues.earlier]
-    members = []
+    chosen = []
     for program in programs:
         scripts = read_scripts(found.files, script_paths(program.command, program.directory))
         text = "\n".join((program.command, *scripts.values()))
@@ -306,8 +320,8 @@ def _member_programs(found: Discovered, clues: Clues) -> list[Program]:
             continue
         is_known = program.name in running or program.phrase in earlier or MEMBER_NAME.fullmatch(program.name)
         if is_known or is_member_command("", [text]):
-            members.append(program)
-    return members
+            chosen.append(program)
+    return chosen
 
 
 def _from_commands(found: Discovered, clues: Clues, detected: Sequence[Recognized]) -> Recognized:

@@ -46,7 +46,9 @@ SHARED_UNIT = re.compile(
 _PROCESSES = rf"""{shell_script("facts/deployment/programs.sh")}
 groups=
 for comm in /proc/[0-9]*/comm; do
-  {{ read -r name < "$comm"; }} 2>/dev/null && [[ $name =~ ^etcd[-_]?v?[0-9.]*$ ]] || continue
+  {{ read -r name < "$comm"; }} 2>/dev/null || continue
+  [ "$name" != supervisord ] || echo supervisord=yes
+  [[ $name =~ ^etcd[-_]?v?[0-9.]*$ ]] || continue
   asked_for "$comm"
   case $asked in --version|{PROXIES}) continue;; esac
   group=
@@ -317,6 +319,8 @@ class Discovered:
     """The files that look like kubeadm's manifest of etcd, if it is in none of the known places."""
     accounts: tuple[Account, ...] = ()
     """The users that the candidates run as."""
+    has_supervisord: bool = False
+    """A supervisord is running, whatever its programs are."""
     has_docker: bool = False
     containers: tuple[Container, ...] = ()
     """Docker's containers that mention etcd, newest first. `containers.members` tells which of them run it."""
@@ -371,6 +375,7 @@ def parse(output: str) -> Discovered:
         rootless=tuple(value for key, value in lines if key == "rootless"),
         programs=tuple(RunningProgram(*value.rsplit("\t", 2)) for key, value in lines if key == "program"),
         other_roots=tuple(int(value) for key, value in lines if key == "other_root"),
+        has_supervisord="supervisord" in values,
         has_docker="docker" in values,
         containers=tuple(filter(None, (containers.parse(value) for key, value in lines if key == "container"))),
         volume_data=tuple(value for key, value in lines if key == "volume_data"),

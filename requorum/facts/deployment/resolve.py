@@ -53,7 +53,7 @@ from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Evidence, Problem
 
-_SET_UNIT = (
+SET_UNIT = (
     "Set `unit: NAME` in the inventory, under `etcd` for all hosts or under this host in etcd.hosts. "
     "For `init`, add `--unit NAME`."
 )
@@ -333,7 +333,7 @@ def _compose(host: str, readings: Sequence[_Reading], found: Discovered, named: 
     units = list(filter(_may_be_member, readings))
     if units and not named:
         summary = f"etcd is both a Compose service ({members[0].name}) and a unit: {'; '.join(map(str, units))}."
-        remedy = f"Choose the one that belongs to this cluster; Compose's unit is {DOCKER}. {_SET_UNIT}"
+        remedy = f"Choose the one that belongs to this cluster; Compose's unit is {DOCKER}. {SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     if service := _removed_member(members[0], project, found):
         own = replace(found, peer_projects=(replace(project, service=service),))
@@ -386,7 +386,7 @@ def _is_pod_meant(host: str, readings: Sequence[_Reading], found: Discovered, na
     rivals = [one for one in readings if _is_rival(one, found)]
     if rivals and not found.is_manifest_aside:
         summary = f"etcd is both a static pod ({KUBEADM.manifest}) and a unit: {'; '.join(map(str, rivals))}."
-        remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {_SET_UNIT}"
+        remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     return not rivals
 
@@ -457,7 +457,7 @@ def _choose(host: str, readings: Sequence[_Reading], found: Discovered) -> _Read
         left = list(filter(is_likelier, left)) or left
     if len(left) > 1:
         summary = f"Several units run etcd: {'; '.join(map(str, left))}."
-        remedy = f"Choose the one that belongs to this cluster. {_SET_UNIT}"
+        remedy = f"Choose the one that belongs to this cluster. {SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     return left[0] if left else None
 
@@ -472,7 +472,7 @@ def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
             raise UnreadFileError(error.path)
         raise _unconfigured(host, found, f"{name} needs {error.path}, which does not exist.", name)
     if conf is None:
-        remedy = f"This shows the unit:\n  systemctl cat {name}\nIf another unit runs the member: {_SET_UNIT}"
+        remedy = f"This shows the unit:\n  systemctl cat {name}\nIf another unit runs the member: {SET_UNIT}"
         summary = f"The settings of {name} cannot be determined: {str(error).removesuffix('.')}."
         raise DiscoveryError(Problem("config-unreadable", host, summary, remedy))
     absent = [path for path in wanted if path not in conf.texts and not conf.source.needs_reload(path)]
@@ -563,7 +563,7 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
         )
     is_blank = not (found.processes or found.data)
     lost = f"Or rerun with `--lost {host}` to go on without it." if moved else _IF_NODE_REINSTALLED
-    remedy += f"\nIf a unit starts etcd here: {_SET_UNIT}"
+    remedy += f"\nIf a unit starts etcd here: {SET_UNIT}"
     return _as_error(Problem("manifest-missing", host, summary, remedy), lost, is_blank=is_blank)
 
 
@@ -580,7 +580,7 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
         return _without_container(host, found, files)
     data = f"There is etcd data in {', '.join(found.data)}." if found.data else f"{USUAL_DATA} contains no data."
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
-    remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT}\n"
+    remedy = f"Check the host's address. If a unit does start etcd here: {SET_UNIT}\n"
     remedy += f"{_IF_COMPOSE}\n" if found.has_docker else ""
     remedy += "If etcd's unit and configuration were removed, restore them." if found.data else _IF_REPROVISIONED
     advice = advise_commands(remark=f"{remedy}\nIf something else starts etcd here, give its commands as shown below.")

@@ -295,7 +295,8 @@ class Supervisord(Launcher):
         )
 
     def discover(self) -> list[str]:
-        return self._describe_unit("supervisor.service", "simple", "active") if self.member.is_running else []
+        unit = self._describe_unit("supervisor.service", "simple", "active") if self.member.is_running else []
+        return ["supervisord=yes", *unit]
 
     def describe_state(self) -> list[str]:
         state = self._report_state(failing=("inactive", "dead"))

@@ -18,7 +18,7 @@ from requorum.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
 from requorum.runtimes.static_pod.kubelet import POD_PROCESSES
 from tests.unit.safeguards import fake_hosts
 from tests.unit.safeguards.fake_hosts import FakeHosts, FakeRemote
-from tests.unit.safeguards.hazards import LOST_QUORUM
+from tests.unit.safeguards.hazards import CURRENT, LOST_QUORUM, failing
 from tests.unit.safeguards.launchers import LAUNCHERS, PID, SCRIPT, Launcher
 from tests.unit.safeguards.situation import Situation
 from tests.unit.safeguards.test_hazards import DEPLOYMENTS
@@ -133,6 +133,17 @@ def test_only_the_member_is_adopted_signalled_or_cut_off(deployment, tmp_path, m
         add_process(proc, 80, launcher.argv, variables=own)  # It was started by hand, outside any pod.
         signalled = {"kubeadm": "pod_processes 2380", "openshift": "member_pod_processes"}[deployment]
         assert run_on(proc, variables, POD_PROCESSES + MEMBER_POD_PROCESSES + signalled) == [str(PID)]
+
+
+@pytest.mark.parametrize("deployment", UNITS)
+@pytest.mark.parametrize("members", [LOST_QUORUM, (failing(CURRENT),) * 3], ids=["one runs", "none runs"])
+def test_the_other_unit_is_not_taken_for_a_member_that_the_inventory_does_not_name(
+    deployment, members, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(fake_hosts, "FakeRemote", RemoteWithQueue)
+    [error] = FakeHosts(deployment, Situation(members), tmp_path, monkeypatch).recover().errors
+    assert "unit-ambiguous" in error
+    assert UNITS[deployment] in error
 
 
 @pytest.mark.parametrize("deployment", ["kubeadm", "openshift"])
