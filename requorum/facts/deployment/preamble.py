@@ -15,7 +15,10 @@ from requorum.etcd.config.values import is_true
 from requorum.facts.containers.docker import project_of
 from requorum.facts.deployment.runtime import IMAGE_UNITS, TOOLS
 
-TLS_FILES = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
+TLS_FILES = (
+    "trusted-ca-file", "cert-file", "key-file", "client-cert-file", "client-key-file",
+    "peer-trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-client-cert-file", "peer-client-key-file",
+)  # fmt: skip
 
 _COMM_LENGTH = 15
 """How much of a program's name the kernel shows in /proc/PID/comm."""

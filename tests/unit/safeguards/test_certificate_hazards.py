@@ -95,6 +95,13 @@ HAZARDS = (
         ISSUES_NONE,
     ),
     Hazard(
+        "only the certificate in client-cert-file expires",
+        HEALTHY,
+        Tls(outgoing_days=10),
+        check_fails("client.crt expires"),
+        READS_NONE,
+    ),
+    Hazard(
         "a renewal meets a chain and a key in one file",
         HEALTHY,
         Tls(leaf_days=10, key_file="server.crt", renews=True),
