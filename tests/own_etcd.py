@@ -22,9 +22,9 @@ TESTS = {
         "rehearsal/test_writes_under_load.py::test_all_hosts_lose_power_and_two_come_back_empty[bookworm-1]"
     ),
     "a restore": "rehearsal/test_restore.py::test_backup_total_loss_and_restore",
-    "a salvage": "rehearsal/test_salvage.py::test_cluster_without_a_database_is_salvaged_from_its_wal",
+    "a salvage": "rehearsal/test_salvage.py::test_cluster_without_a_database_is_salvaged_from_a_backup_and_its_wal",
     "a data-only recovery": "rehearsal/test_data_only.py::test_lost_quorum_at_first_contact[docker-run]",
-    "a StatefulSet's rebuild": "rehearsal/statefulset/test_recovery.py::test_two_emptied_volumes_are_rebuilt",
+    "a StatefulSet's rebuild": "rehearsal/statefulset/test_recovery.py::test_a_replacement_and_a_rebuild",
     "a kubeadm recovery": "rehearsal/test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
     "the data-only fence": "tail/test_data_fence.py",
     "the guard of an emptied host": "tail/test_guard.py",

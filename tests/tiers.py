@@ -47,6 +47,7 @@ STARTS_PROGRAMS = (
     "tests/unit/procedures/backup/test_procedure.py",
     "tests/unit/procedures/certificates/test_changes.py",
     "tests/unit/procedures/certificates/test_kubeadm.py",
+    "tests/unit/procedures/certificates/test_shapes.py",
     "tests/unit/procedures/restore/test_facts.py",
     "tests/unit/remote/",
     "tests/unit/runtimes/test_changes.py",

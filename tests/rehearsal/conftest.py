@@ -2,6 +2,7 @@
 
 `lab3` is a healthy lab of three members, with root over SSH on port 22. It is built once per session, and restored to its
 saved state `whole` before each test. States that a test saves are kept, so later tests can restore them.
+`past3` is such a lab with a past and a witness. The main rehearsal of each procedure uses it.
 `labs(members=5, user="ops", ...)` provides other kinds of lab in the same way. Only one lab is powered on at a time.
 
 Set REQUORUM_ETCD to a version or a directory (see `Spec.etcd`) to use that etcd on all hosts instead of Debian's.
@@ -31,7 +32,7 @@ pytest.register_assert_rewrite(
     "tests.rehearsal.k3s_clusters",
 )
 
-from tests.rehearsal import systems_results  # noqa: E402 - it imports a module that is registered above
+from tests.rehearsal import systems_results, witnesses  # noqa: E402 - it imports a module that is registered above
 from tests.rehearsal.runbook_runs import reports_of  # noqa: E402
 
 Labs = Callable[..., Lab]
@@ -119,7 +120,7 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
         if shape in _built:
             if whole:
                 _built[shape].restore("whole")
-            return _built[shape]
+            return _with_witness(_built[shape])
         name = f"test-{os.getpid()}-{len(_built)}"
         try:
             lab = Lab.up(replace(shape, name=name), packages=packages)
@@ -130,9 +131,21 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
                 Lab.attach(name).down()
             raise
         _built[shape] = lab
-        return lab
+        return _with_witness(lab)
 
     return get_lab
+
+
+def _with_witness(lab: Lab) -> Lab:
+    if lab.record.spec.has_past_on_hosts:
+        witnesses.summon(lab)
+    return lab
+
+
+@pytest.fixture
+def past3(labs: Labs) -> Lab:
+    """Return a healthy lab of three members that has a past. A witness judges each run on it."""
+    return labs(past=True)
 
 
 @pytest.fixture

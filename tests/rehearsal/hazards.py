@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from lab import Lab, checksums, machine, network, shell, wait
+from lab import Lab, checksums, machine, network, pki, shell, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
@@ -62,7 +62,7 @@ def refused(
         of_all: the problem concerns every host, so the refusal need not name one.
     """
     before = lab.checksums()
-    done = run(lab, inventory=inventory)
+    done = run(lab, inventory=inventory, is_watched=False)
     changes = checksums.changes(before, lab.checksums())
     assert [line for line in changes if not any(f".com: {name}" in line for name in by_itself)] == []
     assert_outcome(done, exit=6, outcome="refused", verdict=verdict, says=[*says, CHANGED_NOTHING])
@@ -163,7 +163,7 @@ def plans_start(lab: Lab, says: Iterable[str], *, inventory: Path | None = None)
 def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> Done:
     """Assert that a run finds the cluster healthy, prints the phrases in `says` and changes nothing."""
     before = lab.checksums()
-    done = run(lab, inventory=inventory)
+    done = run(lab, inventory=inventory, is_watched=False)
     assert checksums.changes(before, lab.checksums()) == []
     assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", says=says)
     return done
@@ -372,6 +372,8 @@ def reissue_certificates(
             alternative = [address] if names is None else [x509.DNSName(names)]
             builder = builder.add_extension(x509.SubjectAlternativeName(alternative), critical=False)
         text = builder.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()  # type: ignore[arg-type]
+        if kind != "ca":
+            text += pki.chain_of(signer_dir).decode()
         put(lab, host, f"/etc/etcd/{kind}.crt", text, owner="etcd:etcd", mode="0600")
 
 

@@ -110,8 +110,11 @@ def erase(lab: Lab, hosts: Sequence[Host]) -> None:
 
 
 def data_files(lab: Lab, directory: str = ".") -> list[str]:
-    """Return, for each host, the hashes of the database and the WAL in `member` below a part of the data directory."""
-    script = f"sha256sum {directory}/member/{{snap/db,wal/*.wal}} | cut -c-64"
+    """Return, for each host, the hashes of the database and the WAL in `member` below a part of the data directory.
+
+    If `directory` is a pattern, its newest match counts, because an earlier recovery may have left another.
+    """
+    script = f'cd "$(ls -dt {directory}/member/.. | head -n 1)" && sha256sum member/{{snap/db,wal/*.wal}} | cut -c-64'
     found = in_parallel(
         lambda host: lab.run(host, f"cd {lab.record.spec.data_dir_of(host)} && {script}").stdout, lab.hosts
     )
@@ -128,7 +131,7 @@ def kill_after(lab: Lab, where: str, *arguments: str) -> None:
 def run_unchanged(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:
     """Run the runbook, and assert that it changes no file, process or member."""
     before = lab.checksums()
-    done = run(lab, *arguments, inventory=inventory)
+    done = run(lab, *arguments, inventory=inventory, is_watched=False)
     assert checksums.changes(before, lab.checksums()) == [], done.output
     assert done.summary["changes_made"] == 0, done.output
     return done

@@ -15,6 +15,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 
 from lab import Lab, checksums, layout_files, saved, wait, writer
@@ -22,6 +23,7 @@ from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
 from requorum.plugin.output.layout import flatten
+from tests.rehearsal import witnesses
 
 PROJECT = Path(__file__).parents[2]
 SEED = os.environ.get("REQUORUM_SEED", "1")
@@ -115,6 +117,7 @@ def run(
     reports: Path | None = None,
     beside: Mapping[str, str] | None = None,
     checkout: Path = PROJECT,
+    is_watched: bool = True,
 ) -> Done:
     """Run `pytest runbook/ --inventory ... ARGUMENTS` to its end. Raises TimeoutExpired if it hangs.
 
@@ -125,11 +128,13 @@ def run(
         reports: another reports directory, to simulate another operator's control node.
         beside: extra environment variables.
         checkout: the checkout whose runbook and library run.
+        is_watched: the witness of a lab with a past writes during the run. Turn that off to compare checksums.
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
     # `-v` shows each host's own text of a finding that hosts share. In a plan, it would add the files' contents too.
     verbose = {} if {"--plan", "-q"} & set(arguments) else {"PYTEST_ADDOPTS": "-v"}
-    return _finish(lab, words, checkout, environment() | verbose | dict(beside or {}), reports)
+    variables = environment() | verbose | dict(beside or {})
+    return _finish(lab, words, checkout, variables, reports, is_watched=is_watched)
 
 
 def run_installed(lab: Lab, venv: Path, directory: Path, *arguments: str) -> Done:
@@ -139,9 +144,18 @@ def run_installed(lab: Lab, venv: Path, directory: Path, *arguments: str) -> Don
     return _finish(lab, words, directory, variables, directory / "reports")
 
 
-def _finish(lab: Lab, words: list[str], directory: Path, variables: dict[str, str], reports: Path | None) -> Done:
+def _finish(
+    lab: Lab,
+    words: list[str],
+    directory: Path,
+    variables: dict[str, str],
+    reports: Path | None,
+    *,
+    is_watched: bool = True,
+) -> Done:
     before, began = folders(lab, reports), time.monotonic()
-    done = subprocess.run(
+    execute = partial(
+        subprocess.run,
         words,
         cwd=directory,
         env=variables,
@@ -152,6 +166,7 @@ def _finish(lab: Lab, words: list[str], directory: Path, variables: dict[str, st
         timeout=HANGS,
         check=False,
     )
+    done = witnesses.watch(lab, words, execute) if is_watched else execute()
     new = sorted(folders(lab, reports) - before)
     assert len(new) <= 1, f"one run created several directories: {new}"
     assert new == [] or leaked_values(lab, new[0]) == []
@@ -276,6 +291,7 @@ if [ $unit = docker ]; then
     docker inspect $(docker ps -aq) | grep -iE 'force.new.cluster|requorum'
     docker inspect --format '{{.Name}} restart={{.HostConfig.RestartPolicy.Name}}' $(docker ps -aq) | grep -v =$policy
 fi
+ip rule | grep '^[123]:'
 true
 """
     spec = lab.record.spec

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,7 @@ from lab.writer import Write
 from requorum.changes import sandbox
 from requorum.etcd.bump import MARGIN
 from requorum.plugin.output.layout import flatten
+from tests.rehearsal import witnesses
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,
@@ -180,8 +182,10 @@ def sabotaged(
     timeout: float = 300,
 ) -> subprocess.CompletedProcess[str]:
     """Run the runbook with the saboteur plugin until it ends. `wanted` is the plugin's configuration."""
-    return subprocess.run(
-        command(lab, *arguments, "-p", "saboteur", inventory=inventory, reports=reports),
+    words = command(lab, *arguments, "-p", "saboteur", inventory=inventory, reports=reports)
+    execute = partial(
+        subprocess.run,
+        words,
         cwd=PROJECT,
         env=environment() | for_saboteur(wanted),
         stdin=subprocess.DEVNULL,
@@ -191,6 +195,7 @@ def sabotaged(
         timeout=timeout,
         check=False,
     )
+    return witnesses.watch(lab, words, execute)
 
 
 def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callable[[Lab], list[Write]]) -> str:

@@ -49,7 +49,9 @@ def assert_undone(done: Done, before: State, lab: Lab, *, verdict: str) -> None:
     assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=UNDONE)
     assert not_undone(before, lab.checksums()) == []
     left = lab.run("etcd-0", f"ls -d {lab.record.spec.data_dir}/openshift-backup* || true").stdout
-    assert left == "", "the survivor's original WAL segment was not restored"
+    assert set(left.split()) <= before["etcd-0.example.com"].keys(), (
+        "the survivor's original WAL segment was not restored"
+    )
 
 
 def assert_refused(lab: Lab, *says: str, verdict: str, inventory: Path | None = None) -> None:
@@ -72,14 +74,14 @@ def assert_refused(lab: Lab, *says: str, verdict: str, inventory: Path | None = 
         ),
     ],
 )
-def test_abort_restores_the_original_state(lab3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
+def test_abort_restores_the_original_state(past3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
     """Files, owners, modes, units and processes are restored. A second abort has nothing to do."""
-    lost(lab3)
-    before = lab3.checksums()
-    killed(lab3, point)
+    lost(past3)
+    before = past3.checksums()
+    killed(past3, point)
     reports = tmp_path / "elsewhere" if elsewhere else None
-    assert_undone(run(lab3, "--abort", reports=reports), before, lab3, verdict="lost")
-    again = run(lab3, "--abort", reports=reports)
+    assert_undone(run(past3, "--abort", reports=reports), before, past3, verdict="lost")
+    again = run(past3, "--abort", reports=reports)
     assert_outcome(
         again, exit=0, outcome="aborted", verdict="lost", says=["There is nothing to roll back. Nothing was changed."]
     )

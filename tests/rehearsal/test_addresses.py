@@ -73,13 +73,13 @@ def kill(moved: Lab, point: str) -> None:
     assert done.returncode == -9, done.stdout
 
 
-def test_old_settings_are_refused_without_the_ca_then_aborted_and_resumed(lab3: Lab, tmp_path: Path) -> None:
-    writes = written(lab3)
-    stop(lab3, ["etcd-0"])
-    writes += written(lab3, 20, ["etcd-1", "etcd-2"])  # the first host of the inventory lacks these
-    stop(lab3, ALL)
-    moved = move(lab3, ALL, tmp_path)
-    says = changes_of_address(lab3, moved, ALL)
+def test_old_settings_are_refused_without_the_ca_then_aborted_and_resumed(past3: Lab, tmp_path: Path) -> None:
+    writes = written(past3)
+    stop(past3, ["etcd-0"])
+    writes += written(past3, 20, ["etcd-1", "etcd-2"])  # the first host of the inventory lacks these
+    stop(past3, ALL)
+    moved = move(past3, ALL, tmp_path)
+    says = changes_of_address(past3, moved, ALL)
 
     moved.run("etcd-0", "mv /etc/etcd/ca /root/ca")
     lacking = [f"with {host.address} in the SAN" for host in moved.hosts]
@@ -101,7 +101,7 @@ def test_old_settings_are_refused_without_the_ca_then_aborted_and_resumed(lab3: 
     done = run(moved, "-n", "2")
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members are healthy"])
     assert_cluster_complete(moved, writes)
-    assert_on_new_addresses(moved, lab3)
+    assert_on_new_addresses(moved, past3)
 
     stop(moved, ALL)  # the old addresses are still in the survivor's WAL
     assert "address has changed" not in plans_start(moved, ["Do not force a new cluster."]).flat

@@ -106,7 +106,7 @@ def assert_recovered(done: Done, verdict: str, *says: str) -> None:
 
 def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> None:
     """The removed members then return together and exit, and the next outage bumps again."""
-    lab = labs()
+    lab = labs(past=True)
     writes = written(lab, 20)
     seen = lose_ahead_of_survivor(lab)
     inventory = declared_lost(lab, LOST, tmp_path / "lost.yaml")

@@ -45,9 +45,8 @@ def replace_host(lab: Lab) -> list[Write]:
     def make() -> list[Write]:
         writes = written(lab)
         _, other, new = lab.hosts
-        lab.power_off(new, other)
-        lab.destroy_data(other)
-        lab.boot(other)
+        lab.break_hosts([new, other], "destroyed")
+        lab.power_off(new)
         lab.boot(new, new=True, certificates=False)
         return writes
 
@@ -123,13 +122,13 @@ def assert_recovered(lab: Lab, done: Done, writes: Sequence[Write], *extra_names
 
 
 @pytest.mark.system("a new host, new certificates")
-def test_a_new_host_gets_certificates(lab3: Lab) -> None:
+def test_a_new_host_gets_certificates(past3: Lab) -> None:
     """Two of three hosts are lost, and one is replaced by a host without certificates. All three become members."""
-    writes = replace_host(lab3)
-    done = run(lab3)
-    assert_recovered(lab3, done, writes, verdict="lost")
+    writes = replace_host(past3)
+    done = run(past3)
+    assert_recovered(past3, done, writes, verdict="lost")
     assert ISSUING_NOTE in done.flat
-    assert_no_stray_keys(lab3, done)
+    assert_no_stray_keys(past3, done)
 
 
 @full

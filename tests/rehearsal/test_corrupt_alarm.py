@@ -26,22 +26,22 @@ def raise_corrupt(lab: Lab) -> None:
     wait.until(lambda: all("CORRUPT" in lab.etcdctl(h, "alarm list").stdout for h in lab.hosts), "all have it", 15)
 
 
-def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab, tmp_path: Path) -> None:
-    writes = healthy_with_writes(lab3)
-    change_a_value(lab3, "etcd-0")
-    raise_corrupt(lab3)
-    lab3.lead("etcd-1")
-    lab3.run("etcd-0", "systemctl stop etcd")
-    lab3.run("etcd-2", "systemctl kill -s STOP etcd")
-    lab3.etcdctl("etcd-1", "--command-timeout=1s del --prefix /", check=False)  # It stays uncommitted.
-    stop(lab3, ["etcd-1"])
-    stop(lab3, ["etcd-2"])
+def test_a_member_of_the_stopped_majority_is_forced(past3: Lab, tmp_path: Path) -> None:
+    writes = healthy_with_writes(past3)
+    change_a_value(past3, "etcd-0")
+    raise_corrupt(past3)
+    past3.lead("etcd-1")
+    past3.run("etcd-0", "systemctl stop etcd")
+    past3.run("etcd-2", "systemctl kill -s STOP etcd")
+    past3.etcdctl("etcd-1", "--command-timeout=1s del --prefix /", check=False)  # It stays uncommitted.
+    stop(past3, ["etcd-1"])
+    stop(past3, ["etcd-2"])
     flags = ("--survivor", "etcd-1.example.com", "--accept-loss")
-    assert_refused(run(lab3), "The CORRUPT alarm is raised", " ".join(flags), verdict="unproven")
-    bumping = edited(lab3, tmp_path / "bump.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
-    done = run(lab3, *flags, inventory=bumping)
+    assert_refused(run(past3), "The CORRUPT alarm is raised", " ".join(flags), verdict="unproven")
+    bumping = edited(past3, tmp_path / "bump.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
+    done = run(past3, *flags, inventory=bumping)
     assert_repaired(done, "lost", "The CORRUPT alarm is disarmed", "3 of 3 members")
-    assert_complete(lab3, writes)
+    assert_complete(past3, writes)
 
 
 def test_space_is_freed_although_nospace_was_disarmed_with_corrupt(lab3: Lab) -> None:

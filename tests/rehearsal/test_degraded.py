@@ -143,7 +143,7 @@ def processes(lab: Lab, hosts: list[str]) -> dict[str, str]:
     ],
 )
 def test_one_of_three_is_back_empty(labs: Labs, topology: str, release: str, role: str) -> None:
-    lab = labs(topology=topology, release=release)
+    lab = labs(topology=topology, release=release, past=(topology, release) == ("external", "bookworm"))
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
     gone = [lab.leader().short if role == "leader" else follower(lab)]

@@ -89,7 +89,7 @@ def assert_complete(lab: Lab, writes: list[Write], load: Load | None = None) -> 
 @pytest.mark.parametrize("release", ["bullseye", "bookworm"])
 def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None:
     """etcd 3.3 does not list the alarm in its status."""
-    lab = labs(release=release)
+    lab = labs(release=release, past=True)
     writes = out_of_space(lab, is_live=False)
     kill_after(lab, "SaveSnapshot")
     assert_repaired(run(lab, "--abort"), "restartable", "ABORTED")
@@ -112,7 +112,7 @@ def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None
 @pytest.mark.parametrize("members", [3, 1])
 def test_live_data_needs_a_larger_quota(labs: Labs, members: int) -> None:
     """The run is killed while a member is stopped, and is resumed without the flag."""
-    lab = labs(members=members)
+    lab = labs(members=members, past=True)
     writes = out_of_space(lab, is_live=True)
     print(
         refused(lab, "unfinished", ["[quota-full]", "keys /app/blobs/", "30 keys /rehearsal/", "--quota 64MiB"]).output

@@ -64,11 +64,11 @@ def _follow(lab: Lab, refusal: Done, writes: list[Write]) -> None:
 
 
 @full
-def test_data_moved_aside_by_hand_is_put_back(lab3: Lab) -> None:
-    writes = _behind(lab3)
-    in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
-    done = refused(lab3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--lost"])
-    _follow(lab3, done, writes)
+def test_data_moved_aside_by_hand_is_put_back(past3: Lab) -> None:
+    writes = _behind(past3)
+    in_parallel(lambda host: past3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
+    done = refused(past3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--lost"])
+    _follow(past3, done, writes)
 
 
 @full

@@ -57,17 +57,17 @@ def _assert_rebuilt(lab: Lab, done: Done, verdict: str, writes: list[writer.Writ
     assert left_behind(lab) == []
 
 
-def test_forced_member_keeps_serving_through_an_abort_and_a_resume(lab3: Lab, tmp_path: Path) -> None:
+def test_forced_member_keeps_serving_through_an_abort_and_a_resume(past3: Lab, tmp_path: Path) -> None:
     """The stopped members have nothing that it lacks, so no decision is needed."""
-    writes = written(lab3, 40)
-    stop(lab3, LOST)
-    lab3.run("etcd-0", IN_CONF)
-    _start_alone(lab3, "etcd-0")
-    checked = run(lab3, "checks/")
+    writes = written(past3, 40)
+    stop(past3, LOST)
+    past3.run("etcd-0", IN_CONF)
+    _start_alone(past3, "etcd-0")
+    checked = run(past3, "checks/")
     assert all(text in checked.flat for text in ("[split-history]", "[forced-by-hand]", "repairs this")), checked.output
     says = ["2 separate histories", "The survivor has every write"]
-    assert_outcome(run(lab3, "--plan"), exit=0, outcome="plan", verdict="unfinished", says=says)
-    client, ended = writer.Writer(lab3, tmp_path / "writes.jsonl", ["etcd-0"], timeout=30), threading.Event()
+    assert_outcome(run(past3, "--plan"), exit=0, outcome="plan", verdict="unfinished", says=says)
+    client, ended = writer.Writer(past3, tmp_path / "writes.jsonl", ["etcd-0"], timeout=30), threading.Event()
 
     def keep_writing() -> None:
         while not ended.wait(0.1):
@@ -77,20 +77,20 @@ def test_forced_member_keeps_serving_through_an_abort_and_a_resume(lab3: Lab, tm
         writing = pool.submit(keep_writing)
         try:
             edit = "test_remove_manual_force[etcd-0.example.com] change 1"
-            killed(lab3, edit, "before")
-            aborted = run(lab3, "--abort")
+            killed(past3, edit, "before")
+            aborted = run(past3, "--abort")
             assert aborted.exit == 0, aborted.output
-            killed(lab3, edit, "after")
-            assert "[abort-too-late]" in run(lab3, "--abort").flat
-            killed(lab3, "test_restart_survivor[etcd-0.example.com] change 1", "before")
+            killed(past3, edit, "after")
+            assert "[abort-too-late]" in run(past3, "--abort").flat
+            killed(past3, "test_restart_survivor[etcd-0.example.com] change 1", "before")
             assert [one for one in writes if one.error] == []  # The client knows only the member that restarts next.
-            done = run(lab3)
+            done = run(past3)
         finally:
             ended.set()
         writing.result()
     client.close()
     assert_never_forced(done)
-    _assert_rebuilt(lab3, done, "unfinished", writes)
+    _assert_rebuilt(past3, done, "unfinished", writes)
 
 
 def test_every_member_was_forced_and_one_takes_a_late_write(lab3: Lab, tmp_path: Path) -> None:
@@ -139,20 +139,20 @@ def test_snapshot_restored_on_each_host_and_the_survivor_is_stopped(labs: Callab
     assert all(len(_backed_up_keys(done, name)) == 40 for name in names)
 
 
-def test_original_without_quorum_is_kept_instead_of_a_restored_snapshot(lab3: Lab, tmp_path: Path) -> None:
-    written(lab3, 40)
-    lab3.etcdctl("etcd-1", "snapshot", "save", "/root/saved.db")
-    writes = written(lab3, 60)
-    stop(lab3, LOST)
-    empty(lab3, ["etcd-2"])
-    _restore_alone(lab3, "etcd-1")
-    _start_alone(lab3, "etcd-1")
-    put(lab3, "etcd-0", DROP_IN, "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")  # systemd has not loaded it
-    inventory = inventory_with_survivor(lab3, tmp_path / "inventory.yaml", "etcd-0")
-    assert_outcome(run(lab3, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost")
-    killed(lab3, "test_restart_without_force[etcd-0.example.com] change 1", "before", inventory)
-    done = run(lab3, inventory=inventory)
-    _assert_rebuilt(lab3, done, "unfinished", writes)
+def test_original_without_quorum_is_kept_instead_of_a_restored_snapshot(past3: Lab, tmp_path: Path) -> None:
+    written(past3, 40)
+    past3.etcdctl("etcd-1", "snapshot", "save", "/root/saved.db")
+    writes = written(past3, 60)
+    stop(past3, LOST)
+    empty(past3, ["etcd-2"])
+    _restore_alone(past3, "etcd-1")
+    _start_alone(past3, "etcd-1")
+    put(past3, "etcd-0", DROP_IN, "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")  # systemd has not loaded it
+    inventory = inventory_with_survivor(past3, tmp_path / "inventory.yaml", "etcd-0")
+    assert_outcome(run(past3, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost")
+    killed(past3, "test_restart_without_force[etcd-0.example.com] change 1", "before", inventory)
+    done = run(past3, inventory=inventory)
+    _assert_rebuilt(past3, done, "unfinished", writes)
     assert len(_backed_up_keys(done, "etcd-1")) == 40
 
 

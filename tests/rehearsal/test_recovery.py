@@ -93,9 +93,9 @@ def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.quick
-def test_the_survivor_was_rebooted_and_serves_no_clients(lab3: Lab) -> None:
-    writes = broken(lab3, lost_hosts(lab3), "destroyed", reboot_survivor=True)
-    assert_recovered(lab3, run(lab3), writes)
+def test_the_survivor_was_rebooted_and_serves_no_clients(past3: Lab) -> None:
+    writes = broken(past3, lost_hosts(past3), "destroyed", reboot_survivor=True)
+    assert_recovered(past3, run(past3), writes)
 
 
 @pytest.mark.full
@@ -176,32 +176,32 @@ def test_four_of_seven(labs: Labs) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("back", ["wiped", "new"])
-def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str) -> None:
+def test_two_stay_dead_and_come_back_later(past3: Lab, tmp_path: Path, back: str) -> None:
     """Hosts that are declared lost do not delay the recovery. The same command adds them when they are back."""
-    lost = lost_hosts(lab3)
-    survivor = next(host.short for host in lab3.hosts if host.short not in lost)
-    inventory = declared_lost(lab3, lost, tmp_path / "inventory.yaml")
-    writes = broken(lab3, lost, "dead")
-    alone = run(lab3, inventory=inventory)
+    lost = lost_hosts(past3)
+    survivor = next(host.short for host in past3.hosts if host.short not in lost)
+    inventory = declared_lost(past3, lost, tmp_path / "inventory.yaml")
+    writes = broken(past3, lost, "dead")
+    alone = run(past3, inventory=inventory)
     sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
     assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
-    assert alone.summary["missing"] == [lab3.host(one).name for one in lost]
-    assert_cluster_complete(lab3, writes, [survivor])
-    writes += written(lab3, 20, [survivor])
+    assert alone.summary["missing"] == [past3.host(one).name for one in lost]
+    assert_cluster_complete(past3, writes, [survivor])
+    writes += written(past3, 20, [survivor])
 
-    again = run(lab3, inventory=inventory)  # the lost hosts are still off
+    again = run(past3, inventory=inventory)  # the lost hosts are still off
     assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=[sentence])
 
-    checked = run(lab3, "checks/", inventory=inventory)
+    checked = run(past3, "checks/", inventory=inventory)
     assert_outcome(
         checked, exit=1, outcome="failed", verdict="healthy", says=["declared lost", "remove it from etcd.hosts"]
     )
 
-    lab3.boot(*lost, wipe=back == "wiped", new=back == "new")
-    done = run(lab3, inventory=inventory)
+    past3.boot(*lost, wipe=back == "wiped", new=back == "new")
+    done = run(past3, inventory=inventory)
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
-    assert left_behind(lab3) == []
+    assert_cluster_complete(past3, writes)
+    assert left_behind(past3) == []
 
 
 @pytest.mark.full

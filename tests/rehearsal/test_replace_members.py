@@ -44,29 +44,29 @@ def assert_repaired(lab: Lab, done: Done, verdict: str, *says: str) -> None:
 
 
 @pytest.mark.full
-def test_crashing_members_are_replaced_under_load(lab3: Lab) -> None:
-    healthy_with_writes(lab3)
-    lab3.lead("etcd-0")
-    tear_a_page(lab3, "etcd-2")
-    assert CRASHES in run(lab3, "checks/").flat
-    kill_after(lab3, "test_back_up_replaced_data[etcd-2.example.com] change 1")
-    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="degraded")
-    start(lab3, ["etcd-2"])
-    clients = Clients(lab3, ["etcd-2"])
+def test_crashing_members_are_replaced_under_load(past3: Lab) -> None:
+    healthy_with_writes(past3)
+    past3.lead("etcd-0")
+    tear_a_page(past3, "etcd-2")
+    assert CRASHES in run(past3, "checks/").flat
+    kill_after(past3, "test_back_up_replaced_data[etcd-2.example.com] change 1")
+    assert_outcome(run(past3, "--abort"), exit=0, outcome="aborted", verdict="degraded")
+    start(past3, ["etcd-2"])
+    clients = Clients(past3, ["etcd-2"])
     with clients.load:
-        kill_after(lab3, "RemoveMember")
-        assert_repaired(lab3, run(lab3), "unfinished", CRASHES)
+        kill_after(past3, "RemoveMember")
+        assert_repaired(past3, run(past3), "unfinished", CRASHES)
     assert unexpected_errors(clients.load.puts) == []
     clients.assert_no_write_lost()
 
-    lab3.run("etcd-2", "systemctl stop etcd && cp -a /var/lib/etcd/member /root/old && systemctl start etcd")
-    lab3.wait_healthy()
-    writes = written(lab3, 20)
-    lab3.run("etcd-2", "systemctl stop etcd && rm -r /var/lib/etcd/member && mv /root/old /var/lib/etcd/member")
-    start(lab3, ["etcd-2"])
-    wait_for_log(lab3, "etcd-2", "panic: tocommit")
-    assert_repaired(lab3, run(lab3), "degraded", CRASHES, "tocommit")
-    assert_cluster_complete(lab3, writes)
+    past3.run("etcd-2", "systemctl stop etcd && cp -a /var/lib/etcd/member /root/old && systemctl start etcd")
+    past3.wait_healthy()
+    writes = written(past3, 20)
+    past3.run("etcd-2", "systemctl stop etcd && rm -r /var/lib/etcd/member && mv /root/old /var/lib/etcd/member")
+    start(past3, ["etcd-2"])
+    wait_for_log(past3, "etcd-2", "panic: tocommit")
+    assert_repaired(past3, run(past3), "degraded", CRASHES, "tocommit")
+    assert_cluster_complete(past3, writes)
 
 
 def test_a_crashing_member_does_not_count_for_a_quorum(lab3: Lab) -> None:

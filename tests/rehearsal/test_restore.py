@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, checksums, masters, wait
+from lab import Lab, checksums, masters, wait, writer
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import (
     KEYS,
@@ -63,22 +62,23 @@ STAGES = (
 
 
 @pytest.mark.always
-def test_backup_total_loss_and_restore(lab3: Lab, tmp_path: Path) -> None:
+def test_backup_total_loss_and_restore(past3: Lab, tmp_path: Path) -> None:
     """The backup disturbs no member, the corrupt data is kept, and a repeated command changes nothing."""
-    original, before = fill(lab3), lab3.checksums()
-    backup = back_up(lab3, tmp_path / "backups")
-    assert [line for line in checksums.changes(before, lab3.checksums()) if ": /backup" not in line] == []
-    put(lab3, lab3.hosts[0], LATE_KEY, b"lost")
-    corrupt(lab3, lab3.hosts)
-    old_data = data_files(lab3)
+    original, before = fill(past3), past3.checksums()
+    keys = len(writer.read_all(past3, past3.hosts[0]))
+    backup = back_up(past3, tmp_path / "backups")
+    assert [line for line in checksums.changes(before, past3.checksums()) if ": /backup" not in line] == []
+    put(past3, past3.hosts[0], LATE_KEY, b"lost")
+    corrupt(past3, past3.hosts)
+    old_data = data_files(past3)
 
-    done = run(lab3, "--restore", str(backup))
-    assert_succeeded(done, "3 of 3 members", "50 keys")
-    assert json.loads(done.report.with_name("summary.json").read_bytes())["keys_after"] == 50
-    assert_restored(lab3, original)
-    assert data_files(lab3, MOVED_ASIDE) == old_data
+    done = run(past3, "--restore", str(backup))
+    assert_succeeded(done, "3 of 3 members", f"{keys} keys")
+    assert keys <= done.summary["keys_after"] <= len(writer.read_all(past3, past3.hosts[0]))  # The witness writes too.
+    assert_restored(past3, original)
+    assert data_files(past3, MOVED_ASIDE) == old_data
 
-    repeated = run_unchanged(lab3, "--restore", str(backup))
+    repeated = run_unchanged(past3, "--restore", str(backup))
     assert_outcome(repeated, exit=0, outcome="healthy", verdict="healthy")
 
 

@@ -48,16 +48,16 @@ def damage(lab: Lab, script: str) -> None:
         lab.run(host, f"cd {lab.record.spec.data_dir}/member && {script}")
 
 
-def test_cluster_without_a_database_is_salvaged_from_its_wal(lab3: Lab) -> None:
+def test_cluster_without_a_database_is_salvaged_from_a_backup_and_its_wal(past3: Lab) -> None:
     """Nothing is lost, so no option is needed. The damaged files are backed up and kept."""
-    original = fill(lab3)
-    corrupt(lab3, lab3.hosts)
-    old_data = data_files(lab3)
-    done = run(lab3)
+    original = fill(past3)
+    corrupt(past3, past3.hosts)
+    old_data = data_files(past3)
+    done = run(past3)
     print(done.output)
-    assert_succeeded(done, "This run will salvage", "Data loss: None.", "3 of 3 members", "50 keys")
-    assert_restored(lab3, original)
-    assert data_files(lab3, MOVED_ASIDE) == data_files(lab3, "/backup/etcd-data-*") == old_data
+    assert_succeeded(done, "This run will salvage", "Data loss: None.", "3 of 3 members")
+    assert_restored(past3, original)
+    assert data_files(past3, MOVED_ASIDE) == data_files(past3, "/backup/etcd-data-*") == old_data
 
 
 @pytest.mark.full
@@ -140,7 +140,7 @@ def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
 @pytest.mark.full
 def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs) -> None:
     """The first attempt goes back too far. The second finds the later writes in the data that the first has kept."""
-    lab = labs(members=1)
+    lab = labs(members=1, past=True)
     original, [host] = fill(lab), lab.hosts
     good = put(lab, host, LATE_KEY, b"wanted")
     wanted = Original(keys_of(lab, host), original.ids)

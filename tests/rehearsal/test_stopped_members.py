@@ -37,25 +37,25 @@ from tests.rehearsal.test_layouts import kill_at
 GIVE_TO_ROOT = "chown -R root: /var/lib/etcd/member"
 
 
-def test_restart_is_planned_aborted_killed_and_resumed(lab3: Lab) -> None:
+def test_restart_is_planned_aborted_killed_and_resumed(past3: Lab) -> None:
     """Only etcd-1 has the last writes, and it cannot open them."""
-    writes = healthy_with_writes(lab3)
-    stop(lab3, ["etcd-0"])
-    writes += written(lab3, 20, LOST)
-    stop(lab3, LOST)
-    empty(lab3, ["etcd-2"])
-    lab3.run("etcd-0", "chmod 600 /var/lib/etcd/member/snap")
-    lab3.run("etcd-1", GIVE_TO_ROOT)
-    start(lab3, ["etcd-1"])
+    writes = healthy_with_writes(past3)
+    stop(past3, ["etcd-0"])
+    writes += written(past3, 20, LOST)
+    stop(past3, LOST)
+    empty(past3, ["etcd-2"])
+    past3.run("etcd-0", "chmod 600 /var/lib/etcd/member/snap")
+    past3.run("etcd-1", GIVE_TO_ROOT)
+    start(past3, ["etcd-1"])
     says = ["[data-permissions]", "[member-stopped]", "repairs this"]
-    assert_outcome(run(lab3, "checks/"), exit=1, outcome="failed", verdict="restartable", says=says)
+    assert_outcome(run(past3, "checks/"), exit=1, outcome="failed", verdict="restartable", says=says)
     says = ["Start: etcd-1.example.com, etcd-0.example.com", "chown -R etcd", "member remove", "member add"]
-    assert_outcome(run(lab3, "--plan"), exit=0, outcome="plan", verdict="restartable", says=says)
-    kill_at(lab3, "test_correct_owner[etcd-1.example.com] change 1")
-    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="restartable")
-    assert left_behind(lab3) == []
-    kill_at(lab3, "test_start_members[bastion] change 2")
-    restarts(lab3, writes, ["Start: etcd-0.example.com."])
+    assert_outcome(run(past3, "--plan"), exit=0, outcome="plan", verdict="restartable", says=says)
+    kill_at(past3, "test_correct_owner[etcd-1.example.com] change 1")
+    assert_outcome(run(past3, "--abort"), exit=0, outcome="aborted", verdict="restartable")
+    assert left_behind(past3) == []
+    kill_at(past3, "test_start_members[bastion] change 2")
+    restarts(past3, writes, ["Start: etcd-0.example.com."])
 
 
 @pytest.mark.full

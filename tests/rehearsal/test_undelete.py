@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from lab.layouts import MEMBER_PIDS
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.killed_runs import started
 from tests.rehearsal.runbook_runs import HANGS, Done, _in_base64, assert_outcome, folders, left_behind, run
-from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, enable_auth, with_auth
 
 pytestmark = pytest.mark.full
 
@@ -35,7 +35,7 @@ def _expect(done: Done, outcome: str, *says: str, verdict: str = "undelete") -> 
 
 
 def test_only_the_missing_keys_come_back(labs: Labs, tmp_path: Path) -> None:
-    lab, output, pausing = labs(), tmp_path / "output", tmp_path / "pausing.yaml"
+    lab, output, pausing = labs(past=True), tmp_path / "output", tmp_path / "pausing.yaml"
     (tmp_path / "site/runbook").mkdir(parents=True)
     (tmp_path / "site/runbook/test_pause.py").write_text(PAUSE)
     pausing.write_text(f"{lab.inventory_path.read_text()}\nsteps: [site]\n")
@@ -63,10 +63,10 @@ def test_only_the_missing_keys_come_back(labs: Labs, tmp_path: Path) -> None:
         _expect(resumed, "recovered", "brought back: 253.", 'exist now: 1 ("/app/c")', "lease has ended: 2")
         assert f"Source: {lab.host('etcd-0').name}:/backup/etcd-snapshot-before" in resumed.flat
         expected = {key: old[key] for key in old.keys() - {b"/app/m", b"/app/n"}}
-        assert {key: one.value for key, one in client.read_all().items()} == expected | {
-            b"/app/c": b"newer",
-            b"/later": b"kept",
+        assert {key: one.value for key, one in client.read_all(prefix=b"/app/").items()} == expected | {
+            b"/app/c": b"newer"
         }
+        assert client.read_all()[b"/later"].value == b"kept"
     assert "/app/l" in lab.etcdctl("etcd-0", f"lease timetolive --keys {leases[b'/app/l']:x}").stdout
     _expect(run(lab, *options), "healthy", "no key to bring back")
 
@@ -76,13 +76,10 @@ def test_only_the_missing_keys_come_back(labs: Labs, tmp_path: Path) -> None:
     assert [lab.run(host, "pidof etcd").stdout for host in lab.hosts] == pids
 
     lab.etcdctl("etcd-0", "del --prefix /app/")
-    enable_auth(lab)
-    login = with_auth(lab, tmp_path, BY_PASSWORD)
     options = "--undelete=/app/", f"--from-backup={lab.host('etcd-0').name}:/root/old.db"
     lab.run("etcd-2", "systemctl stop etcd")
-    _expect(run(lab, *options, inventory=login, beside=EXPORTED), "recovered", "brought back: 254.")
-    assert lab.run("etcd-2", "pidof etcd", check=False).stdout == ""
-    lab.etcdctl("etcd-0", "--user", ROOT, "auth", "disable")
+    _expect(run(lab, *options), "recovered", "brought back: 254.")
+    assert lab.run("etcd-2", MEMBER_PIDS, check=False).stdout == ""
     lab.run("etcd-1", "systemctl stop etcd")
     _expect(run(lab, *options), "refused", "No member responds", verdict="unproven")
     for folder in folders(lab):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import checksums
+from lab import checksums, writer
 from requorum.backups.stores.s3_client import S3Client
 from requorum.parsing.location import S3Url, parse_location
 from tests.encrypted_backups import new_key
@@ -26,14 +26,15 @@ def requorum(*arguments: object) -> dict:
 
 @pytest.mark.parametrize("topology", ["external", pytest.param("container", marks=pytest.mark.full)])
 def test_a_backup_is_started_in_a_sandbox(labs: Labs, s3_url: S3Url, tmp_path: Path, topology: str) -> None:
-    lab, key = labs(topology=topology), tmp_path / "key"
+    lab, key = labs(topology=topology, past=topology == "external"), tmp_path / "key"
     written(lab, 20)
+    keys = len(writer.read_all(lab, lab.hosts[0]))
     saved = requorum("backup", "-i", lab.inventory_path, "--to", s3_url, "--encrypt-to", new_key(key))
     backup, before = parse_location(saved["directory"]), lab.checksums()
     test = ("verify", backup, "-i", lab.inventory_path)
     tested = requorum(*test, "--identity", key)
     assert tested["exit"] == 0
-    assert f"20 keys at revision {saved['manifest']['revision']}" in tested["restored"]
+    assert f"{keys} keys at revision {saved['manifest']['revision']}" in tested["restored"]
     assert checksums.changes(before, lab.checksums()) == []
     assert [requorum(*test)["class"], requorum("verify", backup)["class"]] == ["unusable", "intact"]
 

@@ -97,21 +97,21 @@ def test_one_member_beside_a_quorum_with_a_plain_ca(lab3: Lab, tmp_path: Path) -
     assert_cluster_complete(lab3, writes)
 
 
-def test_all_expired_after_a_restart_is_aborted_and_then_repaired(lab3: Lab) -> None:
-    writes = written(lab3, 20)
-    stop(lab3, ALL)
+def test_all_expired_after_a_restart_is_aborted_and_then_repaired(past3: Lab) -> None:
+    writes = written(past3, 20)
+    stop(past3, ALL)
     for host in ALL:
-        reissue_certificates(lab3, host, ends=PAST)
+        reissue_certificates(past3, host, ends=PAST)
     for host in ALL[:2]:
-        lab3.run(host, "systemctl start --no-block etcd")
+        past3.run(host, "systemctl start --no-block etcd")
     files = "cd /etc/etcd && sha256sum *.crt *.key && stat -c '%U %a' *.crt *.key"
-    before = on_all(lab3, files)
-    kill(lab3, "etcd-0", INSTALLED)
-    assert on_all(lab3, files) != before
-    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="restartable")
-    assert on_all(lab3, files) == before
-    assert_repaired(run(lab3), "restartable")
-    assert_cluster_complete(lab3, writes)
+    before = on_all(past3, files)
+    kill(past3, "etcd-0", INSTALLED)
+    assert on_all(past3, files) != before
+    assert_outcome(run(past3, "--abort"), exit=0, outcome="aborted", verdict="restartable")
+    assert on_all(past3, files) == before
+    assert_repaired(run(past3), "restartable")
+    assert_cluster_complete(past3, writes)
 
 
 def test_members_that_still_use_the_old_ca_are_restarted(lab3: Lab, tmp_path: Path) -> None:
@@ -186,45 +186,45 @@ def test_kubeadm_with_the_api_servers_certificate(labs: Labs, begins: timedelta)
     assert_control_plane(lab, objects)
 
 
-def test_expiring_certificates_are_renewed_while_a_client_writes(lab3: Lab, tmp_path: Path) -> None:
+def test_expiring_certificates_are_renewed_while_a_client_writes(past3: Lab, tmp_path: Path) -> None:
     """etcd-2 gets its server certificate as a credential of systemd, so it alone has to restart."""
     for host in ALL:
-        reissue_certificates(lab3, host, ends=timedelta(days=10))
+        reissue_certificates(past3, host, ends=timedelta(days=10))
     drop_in = "/etc/systemd/system/etcd.service.d"
-    lab3.run("etcd-2", f"mkdir -p {drop_in}")
+    past3.run("etcd-2", f"mkdir -p {drop_in}")
     credential = "[Service]\nLoadCredential=server.crt:/etc/etcd/server.crt\n"
-    lab3.run("etcd-2", f"cat > {drop_in}/credential.conf", stdin=credential)
+    past3.run("etcd-2", f"cat > {drop_in}/credential.conf", stdin=credential)
     setting = "ETCD_CERT_FILE=/run/credentials/etcd.service/server.crt"
-    lab3.run("etcd-2", f"sed -i 's,^ETCD_CERT_FILE=.*,{setting},' /etc/etcd/etcd.conf")
-    lab3.run("etcd-2", "systemctl daemon-reload && systemctl restart etcd")
-    lab3.wait_healthy()
-    assert "--renew-certificates" in run(lab3, "checks/").output
-    processes = on_all(lab3, "systemctl show etcd -p MainPID")
+    past3.run("etcd-2", f"sed -i 's,^ETCD_CERT_FILE=.*,{setting},' /etc/etcd/etcd.conf")
+    past3.run("etcd-2", "systemctl daemon-reload && systemctl restart etcd")
+    past3.wait_healthy()
+    assert "--renew-certificates" in run(past3, "checks/").output
+    processes = on_all(past3, "systemctl show etcd -p MainPID")
     files = "cd /etc/etcd && sha256sum *.crt *.key"
-    before = on_all(lab3, files)
+    before = on_all(past3, files)
 
     def interrupt(host: str, change: int) -> None:
         point = f"test_renew_certificates[{host}.example.com] change {change}"
-        done = sabotaged(lab3, {"point": point, "how": "after"}, "--renew-certificates")
+        done = sabotaged(past3, {"point": point, "how": "after"}, "--renew-certificates")
         assert done.returncode == -9, done.stdout
 
-    with writing(lab3, tmp_path / "writes.jsonl", ALL[:2]) as writes:
-        planned = run(lab3, "--plan", "--renew-certificates")
+    with writing(past3, tmp_path / "writes.jsonl", ALL[:2]) as writes:
+        planned = run(past3, "--plan", "--renew-certificates")
         print(planned.output)
         assert_outcome(planned, exit=0, outcome="plan", verdict="unfinished")
         interrupt("etcd-0", 3)
-        aborted = run(lab3, "--abort")
-        assert (aborted.exit, on_all(lab3, files)) == (0, before), aborted.output
+        aborted = run(past3, "--abort")
+        assert (aborted.exit, on_all(past3, files)) == (0, before), aborted.output
         interrupt("etcd-1", INSTALLED)
-        assert [new != old for new, old in zip(on_all(lab3, files), before, strict=True)] == [True, True, False]
-        done = run(lab3)
+        assert [new != old for new, old in zip(on_all(past3, files), before, strict=True)] == [True, True, False]
+        done = run(past3)
         print(done.output)
         assert (done.exit, "repaired Renew expiring certificates" in done.flat) == (0, True), done.output
-        renewed = on_all(lab3, files)
-        again = run(lab3, "--renew-certificates")
-        assert (again.exit, again.summary["verdict"], on_all(lab3, files)) == (0, "healthy", renewed), again.output
-    now = on_all(lab3, "systemctl show etcd -p MainPID")
+        renewed = on_all(past3, files)
+        again = run(past3, "--renew-certificates")
+        assert (again.exit, again.summary["verdict"], on_all(past3, files)) == (0, "healthy", renewed), again.output
+    now = on_all(past3, "systemctl show etcd -p MainPID")
     assert [new != old for new, old in zip(now, processes, strict=True)] == [False, False, True]
-    assert "certificate-expiring" not in run(lab3, "checks/").output
-    assert_cluster_complete(lab3, writes)
-    assert left_behind(lab3) == []
+    assert "certificate-expiring" not in run(past3, "checks/").output
+    assert_cluster_complete(past3, writes)
+    assert left_behind(past3) == []

@@ -38,8 +38,7 @@ ALWAYS_REHEARSED = {
     "a restore": "test_restore.py::test_backup_total_loss_and_restore",
     "RHEL 7": "test_rhel7.py::test_init_check_and_a_recovery",
     "kubeadm": "test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
-    "a replacement in a StatefulSet": "statefulset/test_recovery.py::test_a_removed_member_is_replaced",
-    "a rebuild of a StatefulSet": "statefulset/test_recovery.py::test_two_emptied_volumes_are_rebuilt",
+    "a replacement and a rebuild in a StatefulSet": "statefulset/test_recovery.py::test_a_replacement_and_a_rebuild",
     "the newest release": f"test_compatibility.py::test_a_recovery_that_the_release_began_is_resumed[{RELEASES[-1]}]",
 }
 

@@ -30,7 +30,7 @@ def test_a_single_damaged_member_keeps_its_users_and_leases(deploy, tmp_path):
 
 
 def test_a_restore_with_a_bump_is_not_repeated(deploy, tmp_path):
-    etcd = deploy(members=1)
+    etcd = deploy(members=1, past=True)
     user = User(etcd, tmp_path)
     user.inventory.write_text(user.inventory.read_text() + "etcd: {bump_revision: true}\n")
     user.run("backup")

@@ -50,7 +50,7 @@ def test_a_password_without_a_shell(deploy, tmp_path):
 
 
 def test_a_full_quota(deploy, tmp_path):
-    etcd = deploy(edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000"))
+    etcd = deploy(past=True, edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000"))
     user = User(etcd, tmp_path)
     user.run("recover", "--preconditions")
     with closing(etcd.client(0)) as client, suppress(LabError):
@@ -101,7 +101,7 @@ def test_a_raised_quota_reaches_pods_that_no_rollout_replaces(deploy, tmp_path):
 
 
 def test_an_intact_majority_is_only_started(deploy, tmp_path):
-    etcd = deploy()
+    etcd = deploy(past=True)
     user = User(etcd, tmp_path)
     ids = {member["name"]: member["ID"] for member in etcd.member_list(0)}
     user.scale(0)

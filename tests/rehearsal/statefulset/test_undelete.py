@@ -49,7 +49,7 @@ def is_writing_keys(record):
 
 
 def test_a_deleted_prefix_comes_back_while_a_client_writes(deploy, tmp_path):
-    etcd = deploy(password=True)
+    etcd = deploy(past=True)
     user = User(etcd, tmp_path)
     with closing(etcd.client(0)) as client:
         client.put_all((b"/app/more/%d" % number, SECRET) for number in range(100))

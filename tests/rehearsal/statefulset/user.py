@@ -15,6 +15,9 @@ from pathlib import Path
 
 from lab import wait
 from lab.statefulset import Etcd
+from lab.statefulset.past import OTHER, InStatefulSet
+from lab.witness import Witness
+from tests.rehearsal.witnesses import is_read_only
 
 PROJECT = Path(__file__).parents[3]
 
@@ -28,14 +31,18 @@ class User:
         self.directory = directory
         self.name = etcd.namespace.name
         self.inventory = directory / "prod.yaml"
-        self.keys = etcd.fill(megabytes=megabytes)
+        etcd.fill(megabytes=megabytes)
+        self.keys = etcd.read_all(etcd.find_serving(), "/app/")
         self.spec = etcd.statefulset()["spec"]
         self.output = ""
+        self.witness = None
         arguments = etcd.init_arguments(self.inventory)
         if etcd.options.flavour != "plain":  # These images have their own tools.
             at = arguments.index("--tools-image")
             del arguments[at : at + 2]
         self.python("requorum", *arguments)
+        if etcd.options.past:
+            self.witness = Witness(InStatefulSet(etcd))
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
@@ -58,7 +65,13 @@ class User:
         return " ".join(self.output.split())
 
     def python(self, *arguments: str, exit: int = 0) -> str:
-        return self.finish(self.start(*arguments), exit)
+        """Run a module. If the cluster has a past, a witness judges each run that may change it."""
+        if self.witness is None or is_read_only(arguments):
+            return self.finish(self.start(*arguments), exit)
+        with self.witness.watching(arguments) as watched:
+            watched.output = self.finish(self.start(*arguments), exit)
+            watched.exit = exit
+        return watched.output
 
     def command(self, verb: str, *flags: str) -> list[str]:
         confirmation = ["--confirm", self.name] if verb in ("recover", "abort") else []
@@ -119,7 +132,11 @@ class User:
 
     def scale(self, replicas: int) -> None:
         self.etcd.namespace.admin("scale", "statefulset/etcd", f"--replicas={replicas}")
-        wait.until(lambda: len(self.etcd.namespace.pods()) == replicas, "the pods are scaled", within=120, every=0.5)
+
+        def is_scaled() -> bool:
+            return len(self.etcd.namespace.pods().keys() - {f"{OTHER}-0"}) == replicas
+
+        wait.until(is_scaled, "the pods are scaled", within=120, every=0.5)
 
     def assert_nothing_left(self) -> None:
         statefulset = self.etcd.statefulset()
