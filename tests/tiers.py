@@ -13,7 +13,7 @@ from fnmatch import fnmatch
 import pytest
 
 TIERS = ("full", "quick", "pythons", "always", "rotating")
-GROUPS = range(1, 9)
+GROUPS = range(1, 13)
 
 STARTS_PROGRAMS = (
     "tests/plugin/",
@@ -71,7 +71,9 @@ DEPENDS_ON_PYTHON = (
 SECONDS_PER_TEST = {
     "tests/rehearsal/test_kube*": 480,
     "tests/rehearsal/statefulset/test_lab.py": 90,
+    "tests/rehearsal/statefulset/test_recovery.py": 400,
     "tests/rehearsal/statefulset/*": 200,
+    "tests/rehearsal/test_bump.py": 150,
     "tests/rehearsal/test_data_only.py": 180,
     "tests/rehearsal/test_emptied_hosts.py": 120,
     "tests/rehearsal/test_engines.py": 200,
