@@ -18,7 +18,7 @@ from lab.witness.scene import Scene
 from lab.writer import Write
 
 _TIMEOUT = 2
-_INTERVAL = 0.3
+_INTERVAL = 0.5
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,8 +29,8 @@ pytestmark = pytest.mark.full
 
 ALL = ("etcd-0", "etcd-1", "etcd-2")
 PAST = timedelta(days=-1)
-INSTALLED = 7
-"""The number of the change that installs two certificates, after their requests, signatures and deliveries."""
+INSTALLED = 9
+"""The number of the change that installs two certificates with chains. Each has a request, a signature and two deliveries."""
 
 
 @contextmanager
