@@ -139,20 +139,20 @@ def test_snapshot_restored_on_each_host_and_the_survivor_is_stopped(labs: Callab
     assert all(len(_backed_up_keys(done, name)) == 40 for name in names)
 
 
-def test_original_without_quorum_is_kept_instead_of_a_restored_snapshot(past3: Lab, tmp_path: Path) -> None:
-    written(past3, 40)
-    past3.etcdctl("etcd-1", "snapshot", "save", "/root/saved.db")
-    writes = written(past3, 60)
-    stop(past3, LOST)
-    empty(past3, ["etcd-2"])
-    _restore_alone(past3, "etcd-1")
-    _start_alone(past3, "etcd-1")
-    put(past3, "etcd-0", DROP_IN, "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")  # systemd has not loaded it
-    inventory = inventory_with_survivor(past3, tmp_path / "inventory.yaml", "etcd-0")
-    assert_outcome(run(past3, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost")
-    killed(past3, "test_restart_without_force[etcd-0.example.com] change 1", "before", inventory)
-    done = run(past3, inventory=inventory)
-    _assert_rebuilt(past3, done, "unfinished", writes)
+def test_original_without_quorum_is_kept_instead_of_a_restored_snapshot(lab3: Lab, tmp_path: Path) -> None:
+    written(lab3, 40)
+    lab3.etcdctl("etcd-1", "snapshot", "save", "/root/saved.db")
+    writes = written(lab3, 60)
+    stop(lab3, LOST)
+    empty(lab3, ["etcd-2"])
+    _restore_alone(lab3, "etcd-1")
+    _start_alone(lab3, "etcd-1")
+    put(lab3, "etcd-0", DROP_IN, "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")  # systemd has not loaded it
+    inventory = inventory_with_survivor(lab3, tmp_path / "inventory.yaml", "etcd-0")
+    assert_outcome(run(lab3, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost")
+    killed(lab3, "test_restart_without_force[etcd-0.example.com] change 1", "before", inventory)
+    done = run(lab3, inventory=inventory)
+    _assert_rebuilt(lab3, done, "unfinished", writes)
     assert len(_backed_up_keys(done, "etcd-1")) == 40
 
 

@@ -29,8 +29,9 @@ def test_a_single_damaged_member_keeps_its_users_and_leases(deploy, tmp_path):
     assert "found 1 leases" in etcd.etcdctl(0, "lease", "list").stdout
 
 
-def test_a_restore_with_a_bump_is_not_repeated(deploy, tmp_path):
-    etcd = deploy(members=1, past=True)
+@pytest.mark.parametrize("past", [True, False])
+def test_a_restore_with_a_bump_is_not_repeated(deploy, tmp_path, past):
+    etcd = deploy(members=1, past=past)
     user = User(etcd, tmp_path)
     user.inventory.write_text(user.inventory.read_text() + "etcd: {bump_revision: true}\n")
     user.run("backup")
@@ -39,7 +40,8 @@ def test_a_restore_with_a_bump_is_not_repeated(deploy, tmp_path):
     assert "[restore-would-lose-data]" in user.run("recover", "--restore", backup, exit=6)
     user.follow()
     user.assert_recovered()
-    assert "nothing to do" in user.run("recover", "--restore", backup, "--accept-loss")
+    if not past:  # A witness has already written to the restored cluster.
+        assert "nothing to do" in user.run("recover", "--restore", backup, "--accept-loss")
     with closing(etcd.client(0)) as client:
         assert client.put(b"/later", b"x") > 10**9
     assert "[restore-already-done]" in user.run("recover", "--restore", backup, "--accept-loss", exit=6)

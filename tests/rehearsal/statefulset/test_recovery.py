@@ -23,8 +23,6 @@ def test_a_replacement_and_a_rebuild(deploy, tmp_path):
     assert "REPAIRED 3 of 3" in user.run("recover")
     user.assert_recovered()
     assert len(list(etcd.volume(2).glob("requorum-*/old/member/snap/db"))) == 2
-    # etcd itself has written the first WAL.
-    assert "receive.sh" not in user.journals()[-1].read_text()
 
     assert "SAVED" in user.run("backup", "--to", str(backups_of(etcd)), "--keep", "1")
     [manifest] = backups_of(etcd).glob("*/manifest.json")

@@ -26,6 +26,8 @@ def test_two_of_five_are_replaced_under_an_approved_plan_and_with_workers(deploy
     [plan] = tmp_path.glob("reports/*/*/plan.json")
     user.pytest("runbook", "-n2", f"--confirm={user.name}", f"--plan-file={plan}")
     user.assert_recovered()
+    # etcd itself has written the first WAL.
+    assert "receive.sh" not in user.journals()[-1].read_text()
 
 
 def test_bitnamis_outdated_member_id_with_tls_and_a_password(deploy, tmp_path):
