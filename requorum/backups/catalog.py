@@ -14,7 +14,7 @@ from pathlib import Path
 from requorum import invocation
 from requorum.backups import format as backup_dir
 from requorum.backups.comparison import Comparison
-from requorum.backups.format import Backup, Folder, LocalFolder
+from requorum.backups.format import Backup, Folder, LocalFolder, Manifest
 from requorum.backups.stores.base import Store, StoreError
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.backups.stores.s3 import S3Folder, S3Store
@@ -168,6 +168,8 @@ def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
     """
     if old.manifest.cluster_id == new.manifest.cluster_id and old.manifest.revision > new.manifest.revision:
         return f"its revision {old.manifest.revision} is higher than the cluster's"
+    if _has_later_users(old.manifest, new.manifest):
+        return "it has changes of users or roles that the cluster lacks"
     saved = {name for backup in kept for name in backup.manifest.contents}
     for host in new.manifest.missing:
         if backup_dir.config_archive(host) in old.manifest.contents.keys() - saved:
@@ -175,3 +177,9 @@ def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
     if added := sorted(set(old.folder.names()) - {MANIFEST, *old.manifest.files}):
         return f"Requorum did not write {added[0]} in it"
     return ""
+
+
+def _has_later_users(old: Manifest, new: Manifest) -> bool:
+    if old.cluster_id != new.cluster_id or old.last_writes is None or new.last_writes is None:
+        return False
+    return old.last_writes.auth_revision > new.last_writes.auth_revision

@@ -20,7 +20,7 @@ from requorum.backups.database_file import FileImage
 from requorum.backups.format import Backup, LastWrites
 from requorum.backups.key_store import KeyValue
 from requorum.backups.landmarks import describe_key, read_landmarks
-from requorum.backups.last_writes import find_traces, read_last_writes
+from requorum.backups.last_writes import find_traces, has_missed_write, read_last_writes
 from requorum.etcd.storage.backend import read_records, revision_of, serve_image
 from requorum.etcd.storage.errors import DataError
 from requorum.parsing.backup_names import SNAPSHOT
@@ -134,12 +134,25 @@ def _compare_last_writes(backup: Backup, get: Get, log: Log, revision: int, firs
 
     has_all_writes = traces.last_write is not None or not last.writes
     has_all_creations = traces.shared_up_to >= last.last_creation and not traces.has_outdated_key
-    if log is Log.POSSIBLE and (has_all_writes or has_all_creations):
+    if log is Log.POSSIBLE and has_all_writes:
         return Comparison(Result.AGREES, is_same_history=True)
+    if log is Log.POSSIBLE and has_all_creations:
+        return _compare_updates(backup, _list_keys(get, revision, first))
     if has_all_writes:
         reason = "The cluster has its keys, but seems to have been restored. Users, leases and v2 data may differ."
         return Comparison(Result.AGREES, reason)
     return None
+
+
+def _compare_updates(backup: Backup, keys: Iterator[KeyValue]) -> Comparison:
+    """Compare every key with the snapshot. A copy from after the last creation may still lack later updates."""
+    if _is_readable(backup) and not backup.damage(SNAPSHOT):
+        with suppress(OSError, DataError):
+            if has_missed_write(backup.snapshot, backup.manifest.revision, keys):
+                return Comparison(Result.LACKS, _DIFFERENT_KEYS)
+            return Comparison(Result.AGREES, is_same_history=True)
+    reason = "Every member has been restarted since, and the snapshot cannot be read here to compare its last updates."
+    return Comparison(Result.AGREES, reason)
 
 
 def _is_readable(backup: Backup) -> bool:

@@ -95,6 +95,8 @@ class LastWrites:
     """In the order of their revisions."""
     last_created: str
     """The result of `landmarks.describe_key` for the youngest key without a lease; empty if there is none."""
+    auth_revision: int = 0
+    """etcd raises this with each change of a user or a role, and leaves the revision of the keys alone."""
 
     @property
     def last_creation(self) -> int:

@@ -40,7 +40,8 @@ def read_last_writes(snapshot: Path) -> LastWrites:
     last_created = ""
     highest_creation = 0
     with snapshot.open("rb") as file:
-        for _, record in SnapshotStore(FileImage(file)).live_records():
+        store = SnapshotStore(FileImage(file))
+        for _, record in store.live_records():
             key, create_revision = read_creation(record)
             if not key:  # A revision bump has left this record.
                 continue
@@ -49,7 +50,16 @@ def read_last_writes(snapshot: Path) -> LastWrites:
                 highest_creation = create_revision
                 last_created = describe_key(key, create_revision)
     writes = tuple(describe_write(KeyValue.of(record)) for record in records)
-    return LastWrites(writes, last_created)
+    return LastWrites(writes, last_created, store.db.auth_revision)
+
+
+def has_missed_write(snapshot: Path, revision: int, keys: Iterable[KeyValue]) -> bool:
+    """Return whether a key was last written before a snapshot that has another write of it. Raises OSError and DataError."""
+    with snapshot.open("rb") as file:
+        records = SnapshotStore(FileImage(file)).live_records()
+        # Hashes keep the memory small for a million keys.
+        saved = {hash(describe_write(KeyValue.of(record))) for _, record in records}
+    return any(key.mod_revision <= revision and hash(describe_write(key)) not in saved for key in keys)
 
 
 def describe_write(key: KeyValue) -> Write:

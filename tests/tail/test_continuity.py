@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -14,10 +15,11 @@ from typing import cast
 
 import pytest
 
+from requorum.backups.catalog import prune
 from requorum.backups.comparison import Log, Result, compare
 from requorum.backups.format import Backup, Manifest, SavedFile
 from requorum.backups.landmarks import read_landmarks
-from requorum.backups.last_writes import read_last_writes
+from requorum.backups.last_writes import COUNT, read_last_writes
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.etcd.versions import capabilities
 from requorum.procedures.backup.hosts import get_keys
@@ -164,3 +166,35 @@ def test_a_restored_cluster_agrees_with_its_backup(etcds: list[Etcd], tmp_path: 
             site = Site(member, folder / "backups")
             assert site.judge(backup) == [Result.AGREES] * 3
             assert site.judge(site.back_up()) == [Result.AGREES] * 3
+
+
+@pytest.mark.always
+def test_an_older_data_directory_lacks_updates_and_users_that_the_last_writes_do_not_show(sites: list[Site]) -> None:
+    site = sites[-1]
+    member = site.member
+    site.write(KEYS)
+    member.kill()
+    older = site.folder.with_name("older")
+    subprocess.run(["cp", "-a", "--sparse=always", member.data, older], check=True)
+    member.start([member])
+    until("the member", member.serves)
+    site.write(dict.fromkeys(KEYS, b"new"))
+    ctl(member, "user", "add", "alice:password")
+    lease = member.client().call("lease/grant", TTL=600)["ID"]
+    for number in range(COUNT + 2):
+        member.client().call("kv/put", key=b64(b"sessions/%d" % number), lease=lease)
+    backup = site.back_up()
+
+    member.kill()
+    shutil.rmtree(member.data)
+    older.rename(member.data)
+    member.start([member])
+    until("the member", member.serves)
+    site.catch_up(backup)
+    site.compact()
+    assert site.judge(backup)[0] is Result.LACKS
+    get = partial(get_keys, cast(Remote, FakeRemote(member)))
+    encrypted = replace(backup, manifest=replace(backup.manifest, recipients=("age1",)))
+    assert not compare(encrypted, get, Log.POSSIBLE).is_same_history
+    [warning] = prune(DirectoryStore(site.folder, "prod"), site.back_up(), 1).warnings
+    assert "users or roles" in warning
