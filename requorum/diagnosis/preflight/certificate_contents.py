@@ -68,7 +68,7 @@ class Content:
 
     @property
     def common_name(self) -> str:
-        return dict(self.subject)["CN"]
+        return dict(self.subject).get("CN", "")
 
 
 def plan_content(
@@ -157,7 +157,10 @@ def _find_wrong_names(host: HostFacts, old: dict[str, x509.Certificate], hosts: 
 
 
 def _keep_subject(leaf: x509.Certificate, common_name: str, wrong_names: set[str]) -> tuple[tuple[str, str], ...]:
-    """Return a certificate's subject. `common_name` takes the place of a missing or wrong one."""
+    """Return a certificate's subject. `common_name` takes the place of a wrong one.
+
+    None is added. With authentication, etcd's JSON gateway rejects a client whose certificate has a common name.
+    """
     subject = []
     for attribute in leaf.subject:
         name = ATTRIBUTES.get(attribute.oid, attribute.oid.dotted_string)
@@ -165,9 +168,7 @@ def _keep_subject(leaf: x509.Certificate, common_name: str, wrong_names: set[str
         if name == "CN" and value.lower() in wrong_names:
             value = common_name
         subject.append((name, value))
-    if "CN" not in dict(subject):
-        subject.append(("CN", common_name))
-    return tuple(subject)
+    return tuple(subject) or (("O", common_name),)  # openssl cannot make a request without a subject.
 
 
 def _keep_usages(old: dict[str, x509.Certificate]) -> tuple[str, ...]:

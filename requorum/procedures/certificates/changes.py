@@ -23,7 +23,7 @@ from requorum.facts.shell import IS_SIGNED
 ISSUED = rf"""
 issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)
   local wanted serial found name=/CN=$1
-  [[ $1 != *[^[:alnum:].:_-]* ]] || name=/  # The database escapes other characters.
+  [[ -n $1 && $1 != *[^[:alnum:].:_-]* ]] || name=/  # The database escapes other characters.
   wanted=$(openssl req -noout -pubkey <<< "$2" 2>/dev/null) && [ -n "$wanted" ] || return 1
   while read -r serial; do
     found={ca.ISSUED}/$serial.pem
@@ -34,6 +34,9 @@ issued() {{  # print the certificate that the CA's database lists for a name ($1
 }}
 """
 """Defines the shell function `issued NAME REQUEST`, which prints PEM. Only the CA's database says what has been signed."""
+
+_OPTIONAL_SUBJECT = "".join(f"{part} = optional\n" for part in ("C", "ST", "L", "O", "OU", "CN"))
+"""A policy of `openssl ca` that accepts a subject without a common name."""
 
 _FREE_KIB = 1024
 """The free space required before signing. openssl rewrites its database without noticing a full disk."""
@@ -51,7 +54,8 @@ def _alternative_names(names: tuple[str, ...]) -> str:
 
 
 def _describe_subject(common_name: str, names: tuple[str, ...]) -> str:
-    return f"CN={common_name}, {','.join(names)}" if names else f"CN={common_name}"
+    subject = f"CN={common_name}" if common_name else "no CN"
+    return f"{subject}, {','.join(names)}" if names else subject
 
 
 @dataclass(frozen=True)
@@ -130,9 +134,12 @@ class SignRequest(ScriptChange):
     @property
     def _additions(self) -> str:
         """What is appended to a copy of openssl.cnf. Of two values in a section, openssl takes the last."""
-        if not self.usages:
-            return ""
-        return f"\n[{ca.SECTIONS[self.kind]}]\nextendedKeyUsage = {','.join(self.usages)}\n"
+        additions = ""
+        if self.usages:
+            additions += f"\n[{ca.SECTIONS[self.kind]}]\nextendedKeyUsage = {','.join(self.usages)}\n"
+        if not self.common_name:  # The usual policies require one.
+            additions += f"\n[{ca.NAME}]\npolicy = without_name\n[without_name]\n{_OPTIONAL_SUBJECT}"
+        return additions
 
     @property
     def _issued(self) -> str:
@@ -212,7 +219,8 @@ class SignWithKey(ScriptChange):
         usages = self.usages or (("serverAuth", "clientAuth") if self.names else ("clientAuth",))
         return (
             "[ca]\ndefault_ca = own\n[own]\ndatabase = index\nserial = serial\nnew_certs_dir = .\npolicy = policy\n"
-            "default_md = sha256\nx509_extensions = leaf\n[policy]\ncommonName = supplied\n"
+            "default_md = sha256\nx509_extensions = leaf\n[policy]\n"
+            f"{_OPTIONAL_SUBJECT}"
             "[leaf]\nkeyUsage = critical,digitalSignature,keyEncipherment\n"
             f"extendedKeyUsage = {','.join(usages)}\n"
             f"basicConstraints = critical,CA:FALSE\nauthorityKeyIdentifier = keyid\n{_alternative_names(self.names)}"

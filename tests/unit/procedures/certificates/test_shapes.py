@@ -122,8 +122,13 @@ def test_a_new_certificate_keeps_its_chain_subject_names_usages_and_key_type(tmp
     check_content_is_kept(Member(tmp_path, SEPARATE), has_database, trusted, days)
 
 
-def check_content_is_kept(member, has_database, trusted, days):
-    old = make_leaf(ISSUING, [member.address, "db.example.com", SPIFFE], days, SUBJECT, USAGES)
+@pytest.mark.parametrize("has_database", [True, False])
+def test_a_certificate_without_a_common_name_gets_none(tmp_path, has_database):
+    check_content_is_kept(Member(tmp_path, SEPARATE), has_database, ROOT.pem, 10, subject="O=shop")
+
+
+def check_content_is_kept(member, has_database, trusted, days, subject=SUBJECT):
+    old = make_leaf(ISSUING, [member.address, "db.example.com", SPIFFE], days, subject, USAGES)
     member.write({"server.crt": old.pem + ISSUING.pem, "server.key": old.key_pem, "trusted.crt": trusted})
     member.hold_ca(ISSUING, has_database=has_database)
     member.renew()
