@@ -98,7 +98,7 @@ class Run(BaseRun):
         self._origin = self
 
     def _list_cluster_variables(self, name: str) -> dict[str, str]:
-        return cluster_addresses.variables(self.survey, name, self.inventory.host(name).address)
+        return cluster_addresses.variables(self.survey, self.inventory.host(name))
 
     def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs: the fields. It opens its own connections, journal and lock."""

@@ -10,13 +10,30 @@ from urllib.parse import urlsplit
 from requorum.etcd.config.observed import launcher_of
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.without_member import HostWithoutMember
+from requorum.inventory.model import EtcdHost, Launching
 from requorum.parsing.urls import host_of
 
 _HOST_NAME = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 
 
-def variables(survey: Mapping[str, HostFacts | UnreachableHost], name: str, address: str) -> dict[str, str]:
+def variables(survey: Mapping[str, HostFacts | UnreachableHost], host: EtcdHost) -> dict[str, str]:
     """Return the shell variables for the guard of one host; nothing if Requorum starts no launcher there."""
+    result = _list_variables(survey, host.name, host.address)
+    if result and _is_vouched_for(survey[host.name], host.launching):
+        result["etcd_client_addresses"] = ""  # A script that waits for the cluster would never get past the barrier.
+    return result
+
+
+def _is_vouched_for(facts: HostFacts | UnreachableHost, launching: Launching) -> bool:
+    """Return whether the inventory calls a script of the host's launcher harmless."""
+    scripts = set(launching.start_command.split())
+    launcher = launcher_of(facts.conf) if isinstance(facts, HostFacts) else None
+    if launcher:
+        scripts.update(launcher.files)
+    return not scripts.isdisjoint(launching.harmless_scripts)
+
+
+def _list_variables(survey: Mapping[str, HostFacts | UnreachableHost], name: str, address: str) -> dict[str, str]:
     own = survey.get(name)
     others = [facts for facts in survey.values() if isinstance(facts, HostFacts) and facts is not own]
     if isinstance(own, HostFacts) and launcher_of(own.conf):

@@ -35,7 +35,11 @@ _WRAPPERS = re.compile(
     r"|xargs|busybox|tini|dumb-init|screen|daemon|start-stop-daemon"
 )
 _REMOVES_TREE = re.compile(r"""\b(rmtree|remove_tree|rm_rf?|rm["', ]+-f?rf?)\b""")
-_CHANGES_MEMBERS = re.compile(r"\bmember[ /](add|remove)\b|^(?=.*\b(POST|DELETE)\b).*/v2/members\b")
+_CHANGES_MEMBERS = re.compile(
+    r"""\bmember[ /_"',]+(add|remove)\b|\b(add|remove)_member\b"""
+    r"|^(?=.*((?i:post|delete)\b| -d| --data| --json)).*/v2/members\b"
+)
+_ETCDS_OWN = re.compile(r"etcd(ctl|utl)")
 _SYSTEM_DIRECTORIES = ("/bin", "/sbin", "/usr/bin", "/usr/sbin")
 _MAX_DEPTH = 12
 _COMPARISONS: Mapping[str, Callable[[int, int], bool]] = {
@@ -321,7 +325,7 @@ class Shell:
             self.effects.written.update(map(self._path, words[1:]))
         elif name in SHELLS or _WRAPPERS.fullmatch(name):
             self._call_through(name, words[1:], node)
-        elif name.endswith(".sh") or ("/" in words[0] and posixpath.dirname(words[0]) not in _SYSTEM_DIRECTORIES):
+        elif _may_be_script(words[0]):
             self.run_script(words[0], words[1:])
 
     def _call_through(self, wrapper: str, words: list[str], node: syntax.Simple) -> None:
@@ -352,14 +356,18 @@ class Shell:
             self.effects.scripts.append(path)
             if not text.startswith("#!") or re.match(rf"#!.*\b({'|'.join(SHELLS)})\b", text):
                 replace(self, script=path, arguments=arguments, functions={}).run_text(text)
-            elif self._mentions_data(text) or re.search("(?i)data_?dir", text):
+            else:
                 self._search_other_language(path, text)
             return
 
     def _search_other_language(self, path: str, text: str) -> None:
         """Such a script cannot be followed. If it knows the data directory, any removal of a tree counts."""
+        knows_data = self._mentions_data(text) or re.search("(?i)data_?dir", text)
         for number, line in enumerate(text.splitlines(), start=1):
-            if removal := _REMOVES_TREE.search(line.partition("#")[0]):
+            code = line.partition("#")[0]
+            if _CHANGES_MEMBERS.search(code):
+                self.effects.member_changes.append(MemberChange(path, number))
+            if knows_data and (removal := _REMOVES_TREE.search(code)):
                 self.effects.removals.append(Removal(path, number, removal[0], FROM_DATA, takes_directories=True))
 
     def _remove(self, name: str, words: Sequence[str], node: syntax.Simple) -> None:
@@ -505,3 +513,11 @@ class Shell:
         if first.words[:1] == ("dirname",):
             return posixpath.dirname(self._value(first.words[-1])) or UNKNOWN
         return FROM_DATA if self._lists_data(first.words) else UNKNOWN
+
+
+def _may_be_script(program: str) -> bool:
+    """Return whether a program is worth reading. The system's own are not, unless they are named after etcd."""
+    name = posixpath.basename(program)
+    if name.endswith(".sh") or ("etcd" in name and not _ETCDS_OWN.fullmatch(name)):
+        return True
+    return "/" in program and posixpath.dirname(program) not in _SYSTEM_DIRECTORIES

@@ -238,6 +238,7 @@ explain_start() {  # takes the arguments of `launch_member`
         : 2> /dev/null > "$barrier/failed"
     elif owns_barrier; then
         echo "The launcher cannot reach the other members' client ports during a start, so it must not wait for them."
+        echo "If its script never adds or removes a member, list it in etcd.harmless_scripts to allow those connections."
         echo "Running the stop command."
         give_up_start "$2"
     fi

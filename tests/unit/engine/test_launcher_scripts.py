@@ -11,6 +11,7 @@ import pytest
 
 from requorum.engine.launcher_scripts import facts as script_facts
 from requorum.engine.launcher_scripts.facts import LauncherScripts
+from requorum.engine.launcher_scripts.shell import Shell
 from requorum.etcd.config.observed import Launcher
 from tests.unit.builders import conf, emptied
 from tests.unit.diagnosis.test_manual_edits import DOCKER, observed
@@ -163,3 +164,21 @@ def test_a_deletion_that_an_earlier_run_saw_stops_the_rerun(tmp_path: Path, monk
     monkeypatch.setattr(script_facts, "DELETION_NOTE", str(tmp_path / "note"))
     [problem] = Host(tmp_path, "etcd").scripts().problems(starts_on_data=False)
     assert "/start.py" in problem.summary
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "is_found"),
+    [
+        ("/opt/hook", "#!/bin/sh\ncurl $url/v2/members -XPOST", True),
+        ("/opt/hook", "#!/bin/sh\ncurl -XDELETE $url/v2/members/$id", True),
+        ("/opt/hook", "#!/bin/sh\ncurl -d @member.json $url/v2/members", True),
+        ("/opt/hook", "#!/bin/sh\ncurl -s $url/v2/members", False),
+        ("/opt/hook", '#!/usr/bin/python3\nrun(["etcdctl", "member", "add", name])', True),
+        ("/opt/hook", '#!/usr/bin/python3\nrun(["etcdctl", "member", "list"])  # no member add', False),
+        ("/usr/bin/etcd-join", "#!/bin/sh\netcdctl member add m", True),
+    ],
+)
+def test_a_change_of_members_is_found(path: str, text: str, is_found: bool) -> None:
+    shell = Shell(read=lambda wanted: text if wanted == path else "", variables={}, data_dir="/data", files={})
+    shell.run_program([path])
+    assert bool(shell.effects.member_changes) == is_found

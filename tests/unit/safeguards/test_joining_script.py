@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -117,3 +118,11 @@ def test_the_trial_of_the_fence_notices_a_member_that_was_added_through_a_proxy(
     monkeypatch.setattr(test_launcher, "wait_until", lambda *_, **__: None)
     with nullcontext() if passes else pytest.raises(AssertionError):
         test_launcher.test_try_fence(Mock(), cluster)
+
+
+def test_a_script_that_the_inventory_calls_harmless_may_reach_the_cluster(tmp_path, monkeypatch):
+    begin_script_with(monkeypatch, "until etcdctl endpoint health; do sleep 1; done\n")
+    situation = replace(ONE_EMPTIED, keys={"harmless_scripts": [launchers.SCRIPT]})
+    cluster = RecordingHosts("data-only", situation, tmp_path, monkeypatch)
+    assert cluster.recover().plan.replaces == ("etcd-2",)
+    assert cluster.variables["etcd_client_addresses"] == ""

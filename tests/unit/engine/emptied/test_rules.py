@@ -16,6 +16,7 @@ from requorum.etcd.config.observed import Launcher
 from requorum.facts import cluster_addresses
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnknownSettings
 from requorum.facts.without_member import EmptiedHost
+from requorum.inventory.model import Launching
 from requorum.operations import without_member
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.procedures import emptied
@@ -85,7 +86,8 @@ def test_only_an_etcd_that_fits_the_cluster_is_fenced(monkeypatch, url, fits):
 
 def test_the_guard_knows_a_host_that_no_member_lists():
     host = EmptiedHost("returned", "", "", neighbours=("queue.service",))
-    variables = cluster_addresses.variables({name(0): leaderless(0), "returned": host}, "returned", "2001:db8::9")
+    listed = SimpleNamespace(name="returned", address="2001:db8::9", launching=Launching())
+    variables = cluster_addresses.variables({name(0): leaderless(0), "returned": host}, listed)
     addresses = set(variables["etcd_peer_addresses"].split())
     assert {"returned:2380", "[2001:db8::9]:2380", peer(1).partition("//")[2]} <= addresses
     assert variables["etcd_neighbours"] == "queue.service"
