@@ -48,8 +48,9 @@ def is_writing_keys(record):
     return "create the missing keys" in record.get("shown", "")
 
 
-def test_a_deleted_prefix_comes_back_while_a_client_writes(deploy, tmp_path):
-    etcd = deploy(past=True)
+@pytest.mark.parametrize("past", [True, False])
+def test_a_deleted_prefix_comes_back_while_a_client_writes(deploy, tmp_path, past):
+    etcd = deploy(password=True, past=past)
     user = User(etcd, tmp_path)
     with closing(etcd.client(0)) as client:
         client.put_all((b"/app/more/%d" % number, SECRET) for number in range(100))
@@ -76,9 +77,13 @@ def test_a_deleted_prefix_comes_back_while_a_client_writes(deploy, tmp_path):
 
         # That undelete has ended, so the next one replays the WAL.
         etcd.etcdctl(0, "del", "/app/more/8")
-        assert "Keys brought back: 1." in user.pytest("runbook", "-n2", f"--confirm={user.name}", *flags)
-        assert "wal" in source_in(user.output)
-        assert contents(etcd, 2) == expected
+        output = user.pytest("runbook", "-n2", f"--confirm={user.name}", *flags, exit=6 if past else 0)
+        if past:  # The beginning of its WAL is purged.
+            assert "[revision-unreachable]" in output
+        else:
+            assert "Keys brought back: 1." in output
+            assert "wal" in source_in(user.output)
+            assert contents(etcd, 2) == expected
 
     user.assert_nothing_left()
     user.python("requorum", "verify", str(user.journals()[-1].parent))
