@@ -19,6 +19,8 @@ from lab.writer import Write
 
 _TIMEOUT = 2
 _INTERVAL = 0.5
+_WRITES_PER_CONNECTION = 6
+"""An open connection would hide a bad certificate, but a handshake for each write slows the lab down."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +32,7 @@ class Acknowledged:
 
 
 class Load:
-    """The writes of one witness. Each has a new key and a new connection, so each verifies the member's certificate."""
+    """The writes of one witness. Each has a new key."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count()
@@ -49,7 +51,12 @@ class Load:
         def keep_writing(member: str) -> None:
             client = self._write(scene, member, None, acknowledged)
             tried.wait(60)
-            while not finished.wait(_INTERVAL):
+            for count in itertools.count(1):
+                is_finished = finished.wait(_INTERVAL)
+                if client and (is_finished or count % _WRITES_PER_CONNECTION == 0):
+                    client.close()
+                if is_finished:
+                    return
                 client = self._write(scene, member, client, acknowledged)
 
         with ThreadPoolExecutor(max_workers=len(members)) as pool:
@@ -69,8 +76,9 @@ class Load:
                 client = scene.connect(member, history.WITNESS, _TIMEOUT)
                 client.try_log_in(history.WITNESS)
             write = writer.write_numbered(client, history.WITNESS_PREFIX, next(self._numbers))
-            client.close()
             if write.revision is not None:
                 to.append(Acknowledged(write, time.monotonic()))
                 return client
+        if client:
+            client.close()
         return None
