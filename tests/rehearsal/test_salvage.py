@@ -140,7 +140,7 @@ def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
 @pytest.mark.full
 def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs) -> None:
     """The first attempt goes back too far. The second finds the later writes in the data that the first has kept."""
-    lab = labs(members=1, past=True)
+    lab = labs(members=1)
     original, [host] = fill(lab), lab.hosts
     good = put(lab, host, LATE_KEY, b"wanted")
     wanted = Original(keys_of(lab, host), original.ids)
