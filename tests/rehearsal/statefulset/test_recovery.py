@@ -30,8 +30,8 @@ def test_a_replacement_and_a_rebuild(deploy, tmp_path):
     user.assert_nothing_left()
 
     assert etcd.is_serving(0)  # It has caught up.
+    user.scale(0)  # The earlier rebuild has changed the IDs, so running members would bootstrap a new cluster.
     faults.empty_volume(etcd, 1, 2)
-    etcd.wait_down(1, 2)
     output = user.run("recover")
     assert "verdict lost" in output
     assert "Only 1 of 3 WALs" in output
