@@ -274,6 +274,7 @@ def stopping(folder: Path, change: StopEtcd, *, ss: str) -> Said:
     (folder / "state").write_text("deactivating")
     (folder / "sockets").write_text(SOCKETS)
     stand_in(folder / "bin", "ss", f"cd {folder}; {ss}")
+    stand_in(folder / "bin", "is_own_etcd", '[ "$1" = /proc/26 ]')  # The change's own test defines this function.
     return shell.run(f"holds() {{ ! grep -q deact {folder}/state; }}\nact() {{\n{change.act()}\n}}\nact", seconds=30)
 
 
