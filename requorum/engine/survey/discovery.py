@@ -142,7 +142,7 @@ def _check_rivals(
     if found.has_supervisord:
         files = _read(name, remote, config_files.command([], first_questions(found)), config_files.parse)
         found = replace(found, files=found.files | files)
-    rivals = _with_files(name, remote, found, lambda known: launchers.find_rivals(known, clues, conf))
+    rivals = _with_files(name, remote, found, lambda known: launchers.find_rivals(known, clues, deployment.unit, conf))
     if not rivals:
         return None
     summary = (

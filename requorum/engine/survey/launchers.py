@@ -175,12 +175,14 @@ def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
     return chosen
 
 
-def find_rivals(found: Discovered, clues: Clues, conf: EtcdConfig) -> dict[str, str]:
+def find_rivals(found: Discovered, clues: Clues, unit: str, conf: EtcdConfig) -> dict[str, str]:
     """Return what else starts an etcd beside a unit with these settings. Each maps to the unit that selects it, if any."""
     rivals = {program.phrase: program.daemon.unit for program in _member_programs(found, clues)}
     if conf.launch and conf.launch.image:  # The unit's own container cannot always be told from another.
         return rivals
     for container in members(found.containers, found.processes.values()):
+        if unit == SERVICE and not container.is_running:  # Beside the usual unit, that is most likely a leftover.
+            continue
         # With the member's data directory, it is an earlier definition of the same member.
         has_other_data = find_data_dir(container.created) != conf.data_dir
         if has_other_data and not (container.stays_stopped or container.name.startswith("k8s_")):

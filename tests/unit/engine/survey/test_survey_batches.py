@@ -223,7 +223,12 @@ def test_data_that_looks_damaged_is_read_once_more(tmp_path: Path) -> None:
     data = surveyed({name(0): remote})[name(0)].data
     assert data is not None
     assert data.error
-    assert remote.calls == [DISCOVERY, EVERY, *["database", "log"] * 2]
+    assert remote.calls == [
+        DISCOVERY,
+        EVERY,
+        *["database", "log"] * 2,
+        *["database"] * 2,
+    ]  # The last two read its users.
 
 
 def test_facts_are_read_again_if_the_settings_have_changed_meanwhile() -> None:
