@@ -16,8 +16,12 @@ from requorum.facts.pki.kubeadm_pki import CLIENTS
 
 def configured_kinds(host: HostFacts) -> list[str]:
     """Return those of `server` and `peer` that are in use, and whose certificate, key and CA bundle are all set."""
-    file = host.certificates.file
-    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
+    kinds = []
+    for kind, pair in PAIRS.items():
+        has_all_files = all(map(host.certificates.file, (pair.cert, pair.key, pair.ca)))
+        if pair.urls_in(host.conf) and has_all_files:
+            kinds.append(kind)
+    return kinds
 
 
 def begun_kinds(host: HostFacts) -> set[str]:

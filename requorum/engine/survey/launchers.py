@@ -178,7 +178,9 @@ def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
 def find_rivals(found: Discovered, clues: Clues, unit: str, conf: EtcdConfig) -> dict[str, str]:
     """Return what else starts an etcd beside a unit with these settings. Each maps to the unit that selects it, if any."""
     rivals = {program.phrase: program.daemon.unit for program in _member_programs(found, clues)}
-    if conf.launch and conf.launch.image:  # The unit's own container cannot always be told from another.
+    if (
+        conf.launch and conf.launch.image
+    ):  # The unit runs a container itself, so a container is no sign of a second etcd.
         return rivals
     for container in members(found.containers, found.processes.values()):
         if unit == SERVICE and not container.is_running:  # Beside the usual unit, that is most likely a leftover.

@@ -1,7 +1,7 @@
 """Compare the data that etcd changes without raising the revision: users, roles and leases.
 
-Invariant: equal revisions do not show that two copies have the same data. Whoever concludes from revisions that one copy
-has nothing beyond another also asks `find_lacking`.
+Invariant: equal revisions do not show that two copies have the same data. Code that compares two copies by their
+revisions must also call `find_lacking`.
 
 Users and roles have a revision of their own, which a restore keeps. Leases have none, and end by themselves, so a
 difference in them counts only against a copy that is known to be the earlier one.
