@@ -64,6 +64,7 @@ def fill_wal_segment(client: Client) -> None:
     key = _encode(f"{PREFIX}never-written".encode())
     exists = {"key": key, "target": "VERSION", "result": "GREATER", "version": "0"}
     put = {"request_put": {"key": key, "value": _encode(bytes(1_000_000))}}
+    client.revision()  # This finds the gateway's prefix. etcd 3.3 hangs up on a large request to a wrong one.
     for _ in range(_WAL_SEGMENT_MEGABYTES):
         client.call("/kv/txn", compare=[exists], success=[put])
 
