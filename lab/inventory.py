@@ -21,7 +21,7 @@ def text(record: Record, *, confirm: bool = False) -> str:
     spec, directory = record.spec, record.directory
     if spec.topology == "statefulset":
         return "# Each StatefulSet has its own inventory, which `requorum init --statefulset` writes.\n"
-    units = _name_units(record)
+    units = name_units(record)
     has_same_unit = len(set(units.values())) == 1
     hosts = ""
     for host in record.hosts:
@@ -55,7 +55,7 @@ def text(record: Record, *, confirm: bool = False) -> str:
     )
 
 
-def _name_units(record: Record) -> dict[Host, str]:
+def name_units(record: Record) -> dict[Host, str]:
     """Return the members' units, if the inventory must tell them from the unit of another application's etcd."""
     units = {}
     for host in record.hosts:

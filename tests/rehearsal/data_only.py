@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from lab import Lab, docker_run, layout_files, supervisord, wait
+from lab import Lab, docker_run, inventory, layout_files, supervisord, wait
 from lab.parallel import in_parallel
 from lab.settings import Settings
 from lab.spec import Host
@@ -22,9 +22,14 @@ def init(lab: Lab, directory: Path, *options: str) -> None:
     path.unlink(missing_ok=True)
     login = ["--from-host", f"root@{lab.hosts[0].address}"]
     login += ["--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts")]
+    if lab.record.spec.past:  # Another application's etcd runs on the same hosts.
+        options += ("--unit", inventory.name_units(lab.record)[lab.hosts[0]])
     done = requorum(directory, "init", *login, "--cluster", lab.record.spec.name, "-o", str(path), *options)
     assert done.returncode == 0, done.stdout
-    lab.inventory_path.write_text(f"{path.read_text()}\nconfirm: false\n")
+    text = f"{path.read_text()}\nconfirm: false\n"
+    if lab.record.spec.past:  # Its WAL is purged, so a replay needs a backup to begin with.
+        text += f"backup: {{to: {lab.record.backups}}}\n"
+    lab.inventory_path.write_text(text)
 
 
 def read_definitions(lab: Lab) -> list[str]:

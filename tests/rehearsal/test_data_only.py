@@ -33,7 +33,7 @@ full = pytest.mark.full
 
 @pytest.fixture(params=DATA_ONLY)
 def lab(request: pytest.FixtureRequest, labs: Labs, tmp_path: Path) -> Lab:
-    healthy = labs(topology=request.param)
+    healthy = labs(topology=request.param, past=True)
     init(healthy, tmp_path)
     return healthy
 
@@ -41,7 +41,7 @@ def lab(request: pytest.FixtureRequest, labs: Labs, tmp_path: Path) -> Lab:
 @pytest.mark.parametrize("topology", ["docker-run", pytest.param("supervisord", marks=full)])
 def test_lost_quorum_at_first_contact(labs: Labs, tmp_path: Path, topology: str) -> None:
     """Requorum has never seen the two emptied members run."""
-    lab = labs(topology=topology)
+    lab = labs(topology=topology, past=True)
     writes = written(lab, 50)
     empty(lab, lab.hosts[1:])
     init(lab, tmp_path)

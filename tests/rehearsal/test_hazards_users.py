@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, pki
+from lab import Lab, client, pki
 from lab.parallel import in_parallel
+from tests.rehearsal import witnesses
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import LOST, edited, put, refused
 from tests.rehearsal.runbook_runs import Done, _in_base64, assert_outcome, left_behind, run, written
@@ -118,16 +119,22 @@ def test_authentication_is_refused_without_credentials(lab3: Lab) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize(("stopped", "verdict"), [(["etcd-2"], "degraded"), (LOST, "restartable")])
-def test_stopped_members_are_started_without_credentials(lab3: Lab, stopped: list[str], verdict: str) -> None:
-    enable_auth(lab3)
-    before = lab3.etcdctl(SURVIVOR, "--user", ROOT, "member", "list").stdout
-    lab3.break_hosts(stopped, "stopped")
+def test_stopped_members_are_started_without_credentials(
+    past3: Lab, tmp_path: Path, stopped: list[str], verdict: str
+) -> None:
+    root = ("--user", f"{client.ROOT.user}:{client.ROOT.password}")
+    for host in past3.hosts:  # Otherwise Requorum could log in with a member's certificate.
+        past3.etcdctl(SURVIVOR, *root, "user", "delete", host.name)
+    witnesses.witness_of(past3).start_again()
+    inventory = edited(past3, tmp_path / "no-login.yaml", ("  auth:", "  # auth:"))
+    before = past3.etcdctl(SURVIVOR, *root, "member", "list").stdout
+    past3.break_hosts(stopped, "stopped")
     says = ["3 of 3 members", "could not test a write"]
-    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict=verdict, says=says)
-    for host in lab3.hosts:
-        lab3.etcdctl(host, "--user", ROOT, "put", "after", "x")
-        assert lab3.etcdctl(host, "--user", ROOT, "member", "list").stdout == before
-    assert left_behind(lab3) == []
+    assert_outcome(run(past3, inventory=inventory), exit=0, outcome="recovered", verdict=verdict, says=says)
+    for host in past3.hosts:
+        past3.etcdctl(host, *root, "put", "after", "x")
+        assert past3.etcdctl(host, *root, "member", "list").stdout == before
+    assert left_behind(past3) == []
 
 
 @pytest.mark.full

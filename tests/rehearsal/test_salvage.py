@@ -12,6 +12,7 @@ from lab import Lab, kubernetes, wait
 from tests import database_damage
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.lost_keys import with_damaged_pages
 from tests.rehearsal.restores import (
     KEYS,
     LATE_KEY,
@@ -140,7 +141,7 @@ def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
 @pytest.mark.full
 def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs) -> None:
     """The first attempt goes back too far. The second finds the later writes in the data that the first has kept."""
-    lab = labs(members=1)
+    lab = labs(members=1, past=True)
     original, [host] = fill(lab), lab.hosts
     good = put(lab, host, LATE_KEY, b"wanted")
     wanted = Original(keys_of(lab, host), original.ids)
@@ -206,6 +207,17 @@ def test_single_control_plane_with_a_damaged_wal_serves_again(labs: Labs) -> Non
     print(done.output)
     assert_succeeded(done, "This run will salvage", "The revision was bumped")
     assert_control_plane(lab, objects)
+
+
+@pytest.mark.full
+def test_members_with_a_damaged_page_are_rescued(past3: Lab) -> None:
+    """The WALs are purged, so most keys and all users have to come from the intact pages."""
+    original = with_damaged_pages(past3)
+    done = run(past3, "--rescue", "--accept-loss")
+    print(done.output)
+    assert_succeeded(done, "This run will rescue", "3 of 3 members")
+    assert_restored(past3, original)
+    assert done.summary["rescue"]["from_pages"] > 0
 
 
 @pytest.mark.full

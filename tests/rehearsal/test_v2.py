@@ -73,7 +73,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], verdict: str = "
 )
 def test_two_of_three_are_back_empty(labs: Labs, release: str, rebooted: bool) -> None:
     """Without quorum the survivor still serves v2 reads, unless it was rebooted after the loss."""
-    lab = lab_of(labs, release)
+    lab = labs(release=release, past=True, **WITH_V2[release])
     writes = lost(lab, rebooted=rebooted)
     done = run(lab)
     assert_recovered(lab, done, writes)
