@@ -103,4 +103,4 @@ def test_the_start_script_cannot_add_a_voter(lab, writes):
         host,
         f"sed -i '2a ./client {login} member $(echo add) m --peer-urls https://{host.address}:2380' /etc/sv/kv/run",
     )
-    recover(lab, writes)
+    recover(lab, writes, verdict="lost")

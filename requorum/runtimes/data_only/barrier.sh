@@ -168,9 +168,35 @@ end_trial() {
     lower_barrier
 }
 
+# Succeed if process $1 (/proc/PID) has started behind the barrier, and has lost its parent. A supervisor may signal only
+# the script, whose client then keeps retrying. Its name and arguments need not show what it does.
+is_new_orphan() {
+    local stat fields state parent session started
+    read -r stat 2> /dev/null < "$1/stat" || return 1
+    read -ra fields <<< "${stat##*) }"
+    state=${fields[0]}
+    parent=${fields[1]}
+    session=${fields[3]}
+    started=${fields[19]}
+    [[ $parent == 1 && $state != Z ]] || return 1
+    [[ $session != "${1##*/}" ]] || return 1  # A service is a child of systemd too, but leads its session.
+    ((started >= ${barrier_owner#* })) && [[ $1/ns/net -ef /proc/self/ns/net ]]
+}
+
+has_new_orphan() {
+    local process
+    for process in /proc/[0-9]*; do
+        ! is_new_orphan "$process" || return 0
+    done
+    return 1
+}
+
 await_clients() {  # Those of a supervised script do not descend from the start command.
     local end=$((SECONDS + 15))
-    while is_changing_members && ((SECONDS < end)); do sleep 0.1; done
+    while is_changing_members || has_new_orphan; do
+        ((SECONDS < end)) || return 0
+        sleep 0.1
+    done
 }
 
 watch_trial() {  # End the trial with the stop command $1 if its script is killed.
