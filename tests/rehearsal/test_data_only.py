@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, docker_run, wait
+from lab import Lab, docker_run, wait, writer
 from lab.spec import DATA_ONLY
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal import test_full_quota as quota
@@ -71,15 +71,16 @@ def test_start_replacement_and_bump(lab: Lab) -> None:
 @full
 def test_salvage_and_restore(lab: Lab, tmp_path: Path) -> None:
     original = fill(lab)
+    keys = f"{len(writer.read_all(lab, lab.hosts[0]))} keys"
     backup = back_up(lab, tmp_path / "backups")
 
     corrupt(lab, lab.hosts)
-    assert_succeeded(recover(lab, [], verdict="restore"), "This run will salvage", "Data loss: None.", "50 keys")
+    assert_succeeded(recover(lab, [], verdict="restore"), "This run will salvage", "Data loss: None.", keys)
     assert_restored(lab, original)
 
     put(lab, lab.hosts[0], LATE_KEY, b"lost")
     erase(lab, lab.hosts)
-    assert_succeeded(recover(lab, [], "--restore", str(backup), verdict="restore"), "3 of 3 members", "50 keys")
+    assert_succeeded(recover(lab, [], "--restore", str(backup), verdict="restore"), "3 of 3 members", keys)
     assert_survives_power_loss(lab, [])
     assert_restored(lab, original)
 

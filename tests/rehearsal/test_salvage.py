@@ -139,9 +139,10 @@ def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
 
 
 @pytest.mark.full
-def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs) -> None:
+@pytest.mark.parametrize("past", [True, False])
+def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs, past: bool) -> None:
     """The first attempt goes back too far. The second finds the later writes in the data that the first has kept."""
-    lab = labs(members=1, past=True)
+    lab = labs(members=1, past=past)
     original, [host] = fill(lab), lab.hosts
     good = put(lab, host, LATE_KEY, b"wanted")
     wanted = Original(keys_of(lab, host), original.ids)
@@ -150,7 +151,11 @@ def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs) -> None:
     assert_refused(run_unchanged(lab, "--to-revision", str(good)), "--accept-loss", verdict="unproven")
 
     kill_after(lab, "StageRestore", "--to-revision", str(good - 1), "--accept-loss")
-    assert_succeeded(run(lab, "--to-revision", str(good - 1)))
+    resumed = run(lab, "--to-revision", str(good - 1))
+    if past:  # The witness has written since the consent, so the loss has grown.
+        assert_refused(resumed, "`--accept-loss` no longer applies", verdict="unproven")
+        resumed = run(lab, "--to-revision", str(good - 1), "--accept-loss")
+    assert_succeeded(resumed)
     assert keys_of(lab, host) == original.keys
     lab.run(host, "test -s /backup/etcd-snapshot-before-*/snapshot.db")
 
