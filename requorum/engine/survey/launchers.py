@@ -366,7 +366,8 @@ def _with_container(
     is_decided = (
         clues.given.start_command or clues.unit not in ("", DOCKER) or any(choice.container for choice in result)
     )
-    is_leftover = container.stays_stopped and (choices or runs_elsewhere)
+    # If the inventory names Docker, an etcd that runs outside it is another application's.
+    is_leftover = container.stays_stopped and (choices or (runs_elsewhere and clues.unit != DOCKER))
     if is_decided or is_leftover:
         return result
     engine = container.engine

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 import shlex
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from requorum.engine.survey.describe import describe_commands
 from requorum.engine.survey.discovery import discover
+from requorum.engine.survey.launchers import Clues, recognize
 from requorum.etcd.config.model import URL_SETTINGS
 from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource, launcher_of
 from requorum.facts.containers.docker import Container
+from requorum.facts.deployment import discovery
 from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.inventory.model import Launching
@@ -91,6 +94,16 @@ def test_container_is_found_without_waking_docker_and_told_from_a_leftover(host:
     host.write({RECORD: source.record()})
     assert launcher_on(host).stop == "docker stop kv"
     assert not (host.root / "woken").exists()
+
+
+@pytest.mark.parametrize(("named", "starts"), [("docker.service", "docker start kv"), ("", None)])
+def test_stopped_container_beside_a_running_etcd_is_the_member_only_if_docker_is_named(host, named, starts) -> None:
+    add_container(host)
+    discovered = discovery.parse(host.run(discovery.command(named)).stdout)
+    stopped = replace(discovered.containers[0], status="exited")
+    discovered = replace(discovered, containers=(stopped,), processes={77: "/system.slice/queue.service"})
+    recognized = recognize("h", discovered, Clues(named, Launching(), ()))
+    assert (recognized and recognized.launcher.start) == starts
 
 
 @pytest.mark.parametrize(("started", "kind"), [("-a kv", "unit"), ("kv web", "container")])
