@@ -1,1 +1,0 @@
-"""Requests to a serving etcd member."""

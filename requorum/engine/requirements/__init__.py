@@ -1,1 +1,0 @@
-"""Find out before an outage whether a host has what a recovery will need."""

@@ -1,1 +1,0 @@
-"""Find, read and try the snapshot of a restore."""
