@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from requorum.imports import quick_imports
+from requorum.common.imports import quick_imports
 
 with quick_imports():
     import requorum.plugin.hooks  # noqa: F401

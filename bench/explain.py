@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from requorum.diagnosis.messages.situations import SITUATIONS
+from requorum.offline.logs.situations import SITUATIONS
 
 SECONDS_PER_MEGABYTE = 0.1
 PHRASES = [sign if isinstance(sign, str) else sign[0] for situation in SITUATIONS for sign in situation.signs]

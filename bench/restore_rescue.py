@@ -11,10 +11,10 @@ from bench.command import say
 from bench.filled import Filled
 from bench.rounds import Leg, settle
 from lab import Lab, LabError
-from requorum.backups.snapshot_file import FileImage
 from requorum.etcd.storage.backend import serve_image
 from requorum.etcd.storage.bolt_pages import HEAD
 from requorum.etcd.storage.bolt_reader import Reader
+from requorum.offline.backups.snapshot_file import FileImage
 
 _COPIES = 6
 """The snapshot, the damaged database on both machines, an upload, a sandbox, and the final snapshot."""

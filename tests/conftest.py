@@ -9,7 +9,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from requorum.imports import quick_imports
+from requorum.common.imports import quick_imports
 from tests import tiers
 
 # No run that a test starts may sign with the developer's own key or agent.
@@ -84,6 +84,6 @@ def _s3_server(tmp_path_factory):
 @pytest.fixture
 def s3_url(_s3_server):
     """Return an unused prefix on a real S3 server, for which the AWS variables are set."""
-    from requorum.parsing.location import S3Url
+    from requorum.common.parsing.location import S3Url
 
     return S3Url(_s3_server, f"{uuid.uuid4().hex}/site a+b")

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.encryption import ZSTD
-from requorum.backups.format import SavedFile, read_backup
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST
+from requorum.offline.backups.encryption import ZSTD
+from requorum.offline.backups.format import SavedFile, read_backup
 
 
 def new_key(path: Path) -> str:

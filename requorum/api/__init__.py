@@ -9,13 +9,16 @@ from collections.abc import Collection
 from pkgutil import resolve_name as _resolve_name
 from typing import TYPE_CHECKING
 
-from requorum import procedures
 from requorum.api import operations
-from requorum.changes import Change, ScriptChange
-from requorum.changes.executor import Executor
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.hazards.deleted_data import check_data_directory
-from requorum.diagnosis.health import (
+from requorum.common.invocation import command as command_for
+from requorum.common.problems import Problem
+from requorum.etcd.api.member_names import check_unique_names
+from requorum.hosts import procedures
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.clients.patroni.fixture import PatroniKeys
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.hosts.diagnosis.health import (
     CERTIFICATE_DAYS,
     NO_CERTIFICATES,
     boot_state_note,
@@ -31,9 +34,8 @@ from requorum.diagnosis.health import (
     reachability,
     upgrade_notes,
 )
-from requorum.diagnosis.lineage import check_advertised_address, check_wal_unchanged
-from requorum.diagnosis.member_names import check_unique_names
-from requorum.diagnosis.preflight.capacity import (
+from requorum.hosts.diagnosis.lineage import check_advertised_address, check_wal_unchanged
+from requorum.hosts.diagnosis.preflight.capacity import (
     NOSPACE,
     check_capacity,
     check_quota,
@@ -42,7 +44,7 @@ from requorum.diagnosis.preflight.capacity import (
     nospace_remedy,
     seconds_to_load,
 )
-from requorum.diagnosis.preflight.hosts import (
+from requorum.hosts.diagnosis.preflight.hosts import (
     check_backup_not_shared,
     check_backup_space,
     check_forceable,
@@ -55,27 +57,60 @@ from requorum.diagnosis.preflight.hosts import (
     host_binary_note,
     unknown_version_notes,
 )
-from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
-from requorum.diagnosis.preflight.start_failures import check_ownership
-from requorum.diagnosis.preflight.stopped import is_stopped
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine import paths
-from requorum.engine.backups.early_snapshot import EarlySnapshot
-from requorum.engine.backups.fetch import (
+from requorum.hosts.diagnosis.preflight.runtime import initial_cluster_tasks
+from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
+from requorum.hosts.diagnosis.preflight.stopped import is_stopped
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.restore import stage_of
+from requorum.hosts.launchers.runtimes.static_pod import probe as liveness_probe
+from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
+from requorum.hosts.launchers.scripts.checks import check_launcher_scripts, try_fence
+from requorum.hosts.plugin.backups import (
+    COPY_ADVICE,
+    check_copy_intact,
+    copy_data,
+    read_revision,
+    record_snapshot,
+    save_log,
+    save_snapshot,
+)
+from requorum.hosts.plugin.failed_join import roll_back_join
+from requorum.hosts.procedures.bump.fixture import BumpCheck
+from requorum.hosts.procedures.certificates.fixture import Authority
+from requorum.hosts.procedures.certificates.procedure import (
+    CertificateRepair,
+    expiring_members,
+    hosts_with_faults,
+    unresponsive_members,
+)
+from requorum.hosts.procedures.certificates.rules import needs_restart
+from requorum.hosts.procedures.histories import HistoryRepair
+from requorum.hosts.procedures.manual_force import ManualForceRepair
+from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
+from requorum.hosts.procedures.registry import uncorrected
+from requorum.hosts.procedures.repair import Repairable
+from requorum.hosts.procedures.restart_order import Moment
+from requorum.hosts.procedures.restore.preflight import check_restorable
+from requorum.hosts.procedures.start.fixture import Starter
+from requorum.hosts.procedures.start.procedure import with_wrong_owner
+from requorum.hosts.procedures.v2.fixture import V2Store
+from requorum.hosts.recovery import paths
+from requorum.hosts.recovery.backups.early_snapshot import EarlySnapshot
+from requorum.hosts.recovery.backups.fetch import (
     check_fetch_space,
     check_fetched,
     fetch_later,
     finish_fetches,
     temporary_space_notes,
 )
-from requorum.engine.backups.member_copies import check_copy_complete, verified_revision
-from requorum.engine.comparisons.survivor import compare_with_backup, not_compared_note
-from requorum.engine.discarded.rules import find_discarding_hosts
-from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice, discard_advice
-from requorum.engine.host import Host
-from requorum.engine.joins.join import (
+from requorum.hosts.recovery.backups.member_copies import check_copy_complete, verified_revision
+from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
+from requorum.hosts.recovery.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice, discard_advice
+from requorum.hosts.recovery.host import Host
+from requorum.hosts.recovery.joins.join import (
     Learner,
     dropped_voter,
     is_restarted_later,
@@ -83,7 +118,7 @@ from requorum.engine.joins.join import (
     showing_catch_up,
     unhealthy_peers,
 )
-from requorum.engine.joins.stale_members import (
+from requorum.hosts.recovery.joins.stale_members import (
     begin_probe,
     check_no_data_returned,
     check_none_returned,
@@ -94,26 +129,12 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
-from requorum.engine.launcher_scripts.checks import check_launcher_scripts, try_fence
-from requorum.engine.requirements.trials import requirement_notes, try_requirements
-from requorum.engine.roles import Role, Roles, role
-from requorum.engine.survey.coverage import describe_left_out
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.restore import stage_of
-from requorum.invocation import command as command_for
-from requorum.platforms.patroni.fixture import PatroniKeys
+from requorum.hosts.recovery.roles import Role, Roles, role
+from requorum.hosts.survey.comparisons.survivor import compare_with_backup, not_compared_note
+from requorum.hosts.survey.coverage import describe_left_out
+from requorum.hosts.survey.trials import requirement_notes, try_requirements
 from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.steps.assertions import require
-from requorum.plugin.steps.backups import (
-    COPY_ADVICE,
-    check_copy_intact,
-    copy_data,
-    read_revision,
-    record_snapshot,
-    save_log,
-    save_snapshot,
-)
-from requorum.plugin.steps.failed_join import roll_back_join
 from requorum.plugin.steps.step import (
     action,
     needs_lost_quorum,
@@ -133,57 +154,36 @@ from requorum.plugin.steps.waiting import (
     wait_until_healthy,
     wait_until_writable,
 )
-from requorum.problems import Problem
-from requorum.procedures.bump.fixture import BumpCheck
-from requorum.procedures.certificates.fixture import Authority
-from requorum.procedures.certificates.procedure import (
-    CertificateRepair,
-    expiring_members,
-    hosts_with_faults,
-    unresponsive_members,
-)
-from requorum.procedures.certificates.rules import needs_restart
-from requorum.procedures.histories import HistoryRepair
-from requorum.procedures.manual_force import ManualForceRepair
-from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
-from requorum.procedures.registry import uncorrected
-from requorum.procedures.repair import Repairable
-from requorum.procedures.restart_order import Moment
-from requorum.procedures.restore.preflight import check_restorable
-from requorum.procedures.start.fixture import Starter
-from requorum.procedures.start.procedure import with_wrong_owner
-from requorum.procedures.v2.fixture import V2Store
-from requorum.runtimes.static_pod import probe as liveness_probe
-from requorum.runtimes.static_pod.probe import probe_needs_all_members
+from requorum.run.executor import Executor
 
 _SUBJECTS = {
-    "list_discarded_keys": "requorum.engine.discarded.hosts",
-    "AnsibleGroup": "requorum.platforms.ansible.fixture",
-    "FlannelHosts": "requorum.platforms.flannel.fixture",
-    "ControlPlane": "requorum.platforms.kubernetes.fixture",
-    "Masters": "requorum.platforms.openshift.fixture",
-    "compare_with_backups": "requorum.procedures.backup.hosts",
-    "inspect_newest_backup": "requorum.procedures.backup.newest",
-    "TrialStart": "requorum.procedures.emptied",
-    "Restoration": "requorum.procedures.restore.fixture",
-    "compare_with_snapshot": "requorum.procedures.restore.fixture",
-    "distribute_snapshot": "requorum.procedures.restore.snapshots.trial",
-    "Undelete": "requorum.procedures.undelete.procedure",
+    "list_discarded_keys": "requorum.hosts.recovery.discarded.hosts",
+    "AnsibleGroup": "requorum.hosts.clients.ansible.fixture",
+    "FlannelHosts": "requorum.hosts.clients.flannel.fixture",
+    "ControlPlane": "requorum.hosts.clients.kubernetes.fixture",
+    "Masters": "requorum.hosts.clients.openshift.fixture",
+    "compare_with_backups": "requorum.hosts.procedures.backup.hosts",
+    "inspect_newest_backup": "requorum.run.backup.newest",
+    "TrialStart": "requorum.hosts.procedures.emptied",
+    "Restoration": "requorum.hosts.procedures.restore.fixture",
+    "compare_with_snapshot": "requorum.hosts.procedures.restore.fixture",
+    "distribute_snapshot": "requorum.hosts.procedures.restore.trial",
+    "Undelete": "requorum.hosts.procedures.undelete.procedure",
 }
 """The names that few runs need, with their modules. The runbook writes `api.Masters`, so each is imported on use."""
 
 if TYPE_CHECKING:
-    from requorum.engine.discarded.hosts import list_discarded_keys
-    from requorum.platforms.ansible.fixture import AnsibleGroup
-    from requorum.platforms.flannel.fixture import FlannelHosts
-    from requorum.platforms.kubernetes.fixture import ControlPlane
-    from requorum.platforms.openshift.fixture import Masters
-    from requorum.procedures.backup.hosts import compare_with_backups
-    from requorum.procedures.backup.newest import inspect_newest_backup
-    from requorum.procedures.emptied import TrialStart
-    from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
-    from requorum.procedures.restore.snapshots.trial import distribute_snapshot
-    from requorum.procedures.undelete.procedure import Undelete
+    from requorum.hosts.clients.ansible.fixture import AnsibleGroup
+    from requorum.hosts.clients.flannel.fixture import FlannelHosts
+    from requorum.hosts.clients.kubernetes.fixture import ControlPlane
+    from requorum.hosts.clients.openshift.fixture import Masters
+    from requorum.hosts.procedures.backup.hosts import compare_with_backups
+    from requorum.hosts.procedures.emptied import TrialStart
+    from requorum.hosts.procedures.restore.fixture import Restoration, compare_with_snapshot
+    from requorum.hosts.procedures.restore.trial import distribute_snapshot
+    from requorum.hosts.procedures.undelete.procedure import Undelete
+    from requorum.hosts.recovery.discarded.hosts import list_discarded_keys
+    from requorum.run.backup.newest import inspect_newest_backup
 else:
 
     def __getattr__(name: str) -> object:

@@ -1,7 +1,7 @@
 """The modules of operations that steps use, wherever their subject keeps them."""
 
 from requorum import _compat
-from requorum.operations import (
+from requorum.hosts.operations import (
     addresses,
     backup,
     etcd,
@@ -13,12 +13,12 @@ from requorum.operations import (
     pod_log,
     without_member,
 )
-from requorum.procedures.bump import operations as bump
-from requorum.procedures.certificates import operations as certificates
-from requorum.procedures.quota import operations as space
-from requorum.procedures.restore import operations as restore
-from requorum.procedures.start import operations as restart
-from requorum.procedures.v2 import operations as v2
+from requorum.hosts.procedures.bump import operations as bump
+from requorum.hosts.procedures.certificates import operations as certificates
+from requorum.hosts.procedures.quota import operations as space
+from requorum.hosts.procedures.restore import operations as restore
+from requorum.hosts.procedures.start import operations as restart
+from requorum.hosts.procedures.v2 import operations as v2
 
 _compat.add_moved_operations(backup)
 _compat.add_move_data_aside(etcd)

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
-from requorum import progress
 from requorum.audit.journal.file import utc_now
-from requorum.audit.text import first_line, size
-from requorum.progress import BYTES, Update
+from requorum.common import progress
+from requorum.common.progress import BYTES, Update
+from requorum.common.text import first_line, size
 
 RATE_SECONDS = 15.0
 """The rate is the average over about this long, so that it follows a link that slows down."""

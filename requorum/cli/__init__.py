@@ -14,7 +14,7 @@ def main(arguments: Sequence[str] | None = None, *, is_module: bool = False) -> 
     """
     try:
         from requorum.cli.commands import dispatch
-        from requorum.request import COMMAND, MODULE
+        from requorum.common.request import COMMAND, MODULE
 
         return dispatch(list(sys.argv[1:] if arguments is None else arguments), MODULE if is_module else COMMAND)
     except KeyboardInterrupt:

@@ -15,8 +15,8 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
 if TYPE_CHECKING:
+    from requorum.hosts.procedures.backup.procedure import Outcome
     from requorum.inventory import Inventory
-    from requorum.procedures.backup.procedure import Outcome
 
 SUMMARY = "take and verify a backup of a working cluster"
 USAGE = "%(prog)s -i FILE [--to DIR] [--keep N] [options]"
@@ -34,7 +34,7 @@ examples:
   requorum backup -i prod.yaml --to s3://backups/etcd --encrypt-to age1...
 """
 _JOBS = {
-    "hosts": "requorum.procedures.backup.procedure:HostJob",
+    "hosts": "requorum.hosts.procedures.backup.procedure:HostJob",
     "statefulset": "requorum.statefulset.backup:StatefulSetJob",
 }
 _NO_BACKUP = "No backup was made, and none was removed."
@@ -87,10 +87,10 @@ def run(args: argparse.Namespace) -> int:
 def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document) -> int:
     from requorum.audit.journal.file import JournalError
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.backups.catalog import backups_location
-    from requorum.backups.encryption import IdentityError, parse_recipients
+    from requorum.hosts.procedures.backup.procedure import NoBackupError, take_backup
+    from requorum.offline.backups.catalog import backups_location
+    from requorum.offline.backups.encryption import IdentityError, parse_recipients
     from requorum.plugin import signals
-    from requorum.procedures.backup.procedure import NoBackupError, take_backup
     from requorum.remote import LocalDiskFullError
     from requorum.remote.control_lock import LockedError
 
@@ -138,7 +138,7 @@ def _describe(outcome: Outcome) -> Document:
 
 
 def _show(outcome: Outcome) -> None:
-    from requorum.audit.text import plural, size
+    from requorum.common.text import plural, size
     from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 
     manifest = outcome.backup.manifest

@@ -7,10 +7,10 @@ import sys
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
-from requorum import invocation
 from requorum.cli.parser import path_argument
-from requorum.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
-from requorum.request import Request
+from requorum.common import invocation
+from requorum.common.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
+from requorum.common.request import Request
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -61,7 +61,7 @@ def load_cluster(
 
 def warn(label: str, *messages: str) -> None:
     """Print labelled sentences to standard error."""
-    from requorum.audit.text import visible
+    from requorum.common.text import visible
     from requorum.plugin.output.layout import labelled, sentence
 
     sys.stderr.write(visible(labelled(label, *map(sentence, messages))) + "\n")

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-from requorum import __version__, bundle, invocation
+from requorum import __version__
 from requorum.cli import (
     backup,
     completion,
@@ -18,7 +18,6 @@ from requorum.cli import (
     extract,
     get,
     history,
-    init,
     inspect,
     json_output,
     pytest_run,
@@ -26,9 +25,11 @@ from requorum.cli import (
     salvage,
     verify,
 )
+from requorum.cli.init import arguments as init
 from requorum.cli.parser import USAGE_ERROR, Parser
 from requorum.cli.suggestions import suggest_command, suggest_option
-from requorum.request import Request
+from requorum.common import bundle, invocation
+from requorum.common.request import Request
 
 COMMANDS = {
     "init": init,

@@ -15,8 +15,8 @@ from requorum.cli.parser import TROUBLE, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
 
 if TYPE_CHECKING:
-    from requorum.salvage.reading.difference import Group
-    from requorum.salvage.reading.pairing import Side
+    from requorum.offline.salvage.reading.difference import Group
+    from requorum.offline.salvage.reading.pairing import Side
 
 SUMMARY = "list the keys that differ between two snapshots"
 USAGE = "%(prog)s OLD NEW [--prefix PREFIX] [--all] [options]"
@@ -55,10 +55,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _diff(args: argparse.Namespace) -> int:
-    from requorum.audit.text import plural
-    from requorum.salvage.reading.difference import describe, find_differences
-    from requorum.salvage.reading.pairing import Side
-    from requorum.salvage.reading.source import open_source
+    from requorum.common.text import plural
+    from requorum.offline.salvage.reading.difference import describe, find_differences
+    from requorum.offline.salvage.reading.pairing import Side
+    from requorum.offline.salvage.reading.source import open_source
 
     prefix = os.fsencode(args.prefix)
     sides = {}
@@ -82,8 +82,8 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _as_json(sides: dict[str, Side], groups: list[Group]) -> Document:
-    from requorum.parsing.utf8 import escape
-    from requorum.salvage.reading.difference import KINDS
+    from requorum.common.parsing.utf8 import escape
+    from requorum.offline.salvage.reading.difference import KINDS
 
     document: Document = {
         name: {

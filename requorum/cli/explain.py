@@ -14,12 +14,12 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from requorum import bundle
 from requorum.cli import json_output
 from requorum.cli.parser import Parser
+from requorum.common import bundle
 
 if TYPE_CHECKING:
-    from requorum.diagnosis.messages.scan import Finding
+    from requorum.offline.logs.scan import Finding
 
 PAGE = bundle.ROOT / "docs/reference/problems.md"
 
@@ -90,7 +90,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str], known: dict[str, str]) -> int:
-    from requorum.diagnosis.messages.scan import scan
+    from requorum.offline.logs.scan import scan
 
     message = " ".join(" ".join(words).split())
     # Line breaks separate the lines of a pasted log, but a terminal may also have put one into a message.
@@ -103,7 +103,7 @@ def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str
 def _explain_input(args: argparse.Namespace, known: dict[str, str], *, is_requested: bool) -> int:
     """Explain the log on standard input, or list the codes if there is none."""
     from requorum.audit.stdout import show
-    from requorum.diagnosis.messages.scan import scan
+    from requorum.offline.logs.scan import scan
 
     first = b""
     try:
@@ -156,8 +156,8 @@ def _describe_code(code: str, known: dict[str, str]) -> json_output.Document:
 
 def _show_findings(args: argparse.Namespace, findings: list[Finding]) -> int:
     from requorum.audit.stdout import show
-    from requorum.diagnosis.messages import wording
-    from requorum.diagnosis.messages.situations import PLAN
+    from requorum.offline.logs import wording
+    from requorum.offline.logs.situations import PLAN
 
     show(wording.describe_findings(findings))
     current = [finding for finding in findings if not finding.has_ended]

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import Parser
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
-from requorum.parsing.identity import parse_identity_paths
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.parsing.identity import parse_identity_paths
 
 if TYPE_CHECKING:
-    from requorum.backups.format import Backup
+    from requorum.offline.backups.format import Backup
 
 SUMMARY = "read a file or a host's configuration from a backup"
 USAGE = "%(prog)s BACKUP (--file NAME | --config HOST) [--identity FILE]"
@@ -41,10 +41,10 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.backups.catalog import open_folder
-    from requorum.backups.plain_copy import load_backup, reading
-    from requorum.backups.snapshot_file import SnapshotError
-    from requorum.parsing.location import parse_location
+    from requorum.common.parsing.location import parse_location
+    from requorum.offline.backups.catalog import open_folder
+    from requorum.offline.backups.plain_copy import load_backup, reading
+    from requorum.offline.backups.snapshot_file import SnapshotError
     from requorum.remote import LocalDiskFullError
 
     try:
@@ -74,9 +74,9 @@ def run(args: argparse.Namespace) -> int:
 def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, ...]) -> int:
     import tarfile
 
-    from requorum.backups.format import SavedFile, config_archive
-    from requorum.backups.plain_copy import copy_from_backup
-    from requorum.procedures.restore.configuration import write_for_host
+    from requorum.hosts.procedures.restore.configuration import write_for_host
+    from requorum.offline.backups.format import SavedFile, config_archive
+    from requorum.offline.backups.plain_copy import copy_from_backup
     from requorum.remote import temp_directory
 
     name = config_archive(args.config) if args.file is None else args.file.removesuffix(ENCRYPTED)

@@ -16,7 +16,7 @@ from requorum.etcd.config.values import FALSE_SPELLINGS, is_true
 
 if TYPE_CHECKING:
     from requorum.etcd.storage.mvcc import KeyRange
-    from requorum.salvage.reading.wal_changes import WalChanges
+    from requorum.offline.salvage.reading.wal_changes import WalChanges
 
 SUMMARY = "print keys from a data directory or a snapshot"
 USAGE = "%(prog)s PATH KEY [RANGE_END] [--prefix] [--rev N] [options]"
@@ -118,9 +118,9 @@ def _range_of(args: argparse.Namespace) -> KeyRange:
 
 def _get(args: argparse.Namespace) -> int:
     from requorum.cli.get_output import print_keys
-    from requorum.salvage.reading.past import Past
-    from requorum.salvage.reading.selection import Selection
-    from requorum.salvage.reading.source import open_source
+    from requorum.offline.salvage.reading.past import Past
+    from requorum.offline.salvage.reading.selection import Selection
+    from requorum.offline.salvage.reading.source import open_source
 
     keys = _range_of(args)
     with ExitStack() as files:
@@ -159,7 +159,7 @@ def _report_left_out(wal: WalChanges) -> None:
 
 
 def _list_keys(keys: Collection[bytes]) -> str:
-    from requorum.parsing.utf8 import escape
+    from requorum.common.parsing.utf8 import escape
 
     lines = [f"  {escape(key)}" for key in sorted(keys)[:_NAMED_KEYS]]
     if len(keys) > _NAMED_KEYS:

@@ -7,15 +7,15 @@ import os
 import sys
 from collections.abc import Iterator
 
-from requorum import invocation
 from requorum.audit.stdout import write_bytes
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import USAGE_ERROR
-from requorum.parsing.utf8 import escape, printable
-from requorum.salvage.advice import get_command, is_argument
-from requorum.salvage.reading.etcdctl_output import for_terminal, write_count, write_json, write_simple
-from requorum.salvage.reading.manifests import EncryptedError, NoObjectError, UnknownKindError, make_manifest
-from requorum.salvage.reading.selection import Selection
+from requorum.common import invocation
+from requorum.common.parsing.utf8 import escape, printable
+from requorum.offline.salvage.advice import get_command, is_argument
+from requorum.offline.salvage.reading.etcdctl_output import for_terminal, write_count, write_json, write_simple
+from requorum.offline.salvage.reading.manifests import EncryptedError, NoObjectError, UnknownKindError, make_manifest
+from requorum.offline.salvage.reading.selection import Selection
 
 _PUT_BACK = (
     "You can also put it back into its own cluster, but only if the encryption keys have not changed since. "

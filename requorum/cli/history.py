@@ -9,16 +9,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from requorum import invocation
 from requorum.audit.stdout import show
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, warn
 from requorum.cli.json_output import add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.salvage import advice_for, refuse
+from requorum.common import invocation
 
 if TYPE_CHECKING:
+    from requorum.hosts.procedures.restore.salvage.history import History
     from requorum.inventory import Inventory
-    from requorum.procedures.restore.salvage.history import History
 
 SUMMARY = "find the revision before a deletion; changes nothing"
 USAGE = "%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]"
@@ -54,7 +54,7 @@ def add_arguments(parser: Parser) -> None:
 
 
 def _snapshot(text: str) -> str:
-    from requorum.parsing.location import is_url, parse_location
+    from requorum.common.parsing.location import is_url, parse_location
 
     try:
         return str(parse_location(text) if is_url(text) else path_argument(text))
@@ -63,8 +63,8 @@ def _snapshot(text: str) -> str:
 
 
 def _read_cluster(inventory: Inventory, reports: Path, snapshot: str) -> History:
+    from requorum.hosts.procedures.restore.salvage.history import read_history
     from requorum.inventory.statefulset import StatefulSetInventory
-    from requorum.procedures.restore.salvage.history import read_history
 
     if isinstance(inventory, StatefulSetInventory):
         from requorum.statefulset import history
@@ -87,14 +87,14 @@ def run(args: argparse.Namespace) -> int:
         return USAGE_ERROR
 
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.backups.snapshot_file import SnapshotError
+    from requorum.hosts.procedures.restore.salvage.history import read_local_history
+    from requorum.offline.backups.snapshot_file import SnapshotError
+    from requorum.offline.salvage.advice import RECOVERY, find_unused_output
+    from requorum.offline.salvage.choice import choose_history
+    from requorum.offline.salvage.inputs import describe_unopened, open_inputs
     from requorum.plugin import signals
     from requorum.plugin.output.history import describe_history, history_fields
-    from requorum.procedures.restore.salvage.history import read_local_history
     from requorum.remote import RemoteError
-    from requorum.salvage.advice import RECOVERY, find_unused_output
-    from requorum.salvage.choice import choose_history
-    from requorum.salvage.inputs import describe_unopened, open_inputs
 
     snapshot = str(args.restore or "")
     invocation.remember(replace(invocation.current(), restore=snapshot, identities=tuple(map(str, identities))))

@@ -12,7 +12,7 @@ from requorum.audit.stdout import show
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP
-from requorum.imports import quick_imports
+from requorum.common.imports import quick_imports
 
 DAMAGED = 1
 
@@ -42,8 +42,8 @@ def add_arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     with quick_imports():
         from requorum.audit.progress_display import ProgressDisplay
-        from requorum.backups.snapshot_file import SnapshotError
-        from requorum.salvage.inspection.output import Row, lay_out
+        from requorum.offline.backups.snapshot_file import SnapshotError
+        from requorum.offline.salvage.inspection.output import Row, lay_out
 
     identities = identities_of(args)
     try:
@@ -63,11 +63,11 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Document]:
-    from requorum.salvage.inputs import describe_unopened, open_inputs
-    from requorum.salvage.inspection import output
-    from requorum.salvage.inspection.comparison import compare
-    from requorum.salvage.inspection.histories import Histories
-    from requorum.salvage.inspection.member import inspect_input
+    from requorum.offline.salvage.inputs import describe_unopened, open_inputs
+    from requorum.offline.salvage.inspection import output
+    from requorum.offline.salvage.inspection.comparison import compare
+    from requorum.offline.salvage.inspection.histories import Histories
+    from requorum.offline.salvage.inspection.member import inspect_input
 
     with open_inputs(paths, identities) as sources, ExitStack() as files:
         for source in sources:  # also after an error, which a changing file explains better
@@ -76,7 +76,7 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
         comparison = compare(Histories(found))
         is_asked, sentences, rescue = any(one.may_have_lost_keys and one.damage for one in found), list[str](), None
         if not comparison.needs_choice and (is_asked or any(one.database.damage for one in found)):
-            from requorum.salvage.inspection.prediction import predict_rescue
+            from requorum.offline.salvage.inspection.prediction import predict_rescue
 
             sentences, rescue = predict_rescue(comparison.choices[0].inputs, is_asked=is_asked)
         advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))

@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.plugin.fleet.entries import Entry
 
 GAUGES = {

@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 from typing import Any, NoReturn
 
-from requorum.options import OPTIONS
-from requorum.parsing.identity import parse_identity_paths
+from requorum.common.options import OPTIONS
+from requorum.common.parsing.identity import parse_identity_paths
 
 INTERRUPTED = 2
 USAGE_ERROR = 4

@@ -10,12 +10,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from requorum import bundle
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Parser, path_argument
-from requorum.imports import quick_imports
-from requorum.options import MODES, OPTIONS, Option
+from requorum.common import bundle
+from requorum.common.imports import quick_imports
+from requorum.common.options import MODES, OPTIONS, Option
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""

@@ -13,7 +13,7 @@ from requorum.cli.salvage import refuse
 
 if TYPE_CHECKING:
     from requorum.etcd.storage.mvcc import KeyRange
-    from requorum.salvage.reading.source import Source
+    from requorum.offline.salvage.reading.source import Source
 
 PATH_HELP = "a data directory, a database, a snapshot, a backup, or an archive of these"
 
@@ -26,7 +26,7 @@ def showing_progress() -> AbstractContextManager[None]:
 
 def report_doubts(source: Source, keys: KeyRange) -> None:
     """Print what is damaged, left out or uncertain to standard error."""
-    from requorum.parsing.utf8 import escape
+    from requorum.common.parsing.utf8 import escape
 
     for label, sentences in (("DAMAGED", source.damage), ("note", source.notes)):
         if sentences:
@@ -37,8 +37,8 @@ def report_doubts(source: Source, keys: KeyRange) -> None:
 
 def run_guarded(read: Callable[[], int], document: Document) -> int | None:
     """Return the exit code of `read`. If it fails, print why, put the class in `document`, and return None."""
-    from requorum.backups.snapshot_file import SnapshotError
     from requorum.etcd.storage.errors import DataError
+    from requorum.offline.backups.snapshot_file import SnapshotError
     from requorum.plugin import signals
     from requorum.remote import LocalDiskFullError
 

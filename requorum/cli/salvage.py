@@ -11,18 +11,18 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from requorum import invocation
 from requorum.cli.cluster import FAILED, REFUSED, load_cluster, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
-from requorum.decisions import Decisions
-from requorum.parsing.utf8 import printable
-from requorum.request import identity_arguments
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.utf8 import printable
+from requorum.common.request import identity_arguments
 
 if TYPE_CHECKING:
-    from requorum.problems import Problem
-    from requorum.salvage.advice import Advice
-    from requorum.salvage.rebuild import Rebuilt
+    from requorum.common.problems import Problem
+    from requorum.offline.salvage.advice import Advice
+    from requorum.offline.salvage.rebuild import Rebuilt
 
 SUMMARY = "make a snapshot from copies of etcd's files"
 USAGE = "%(prog)s (PATH... | -i INVENTORY) -o FILE [options]"
@@ -77,16 +77,16 @@ def run(args: argparse.Namespace) -> int:
     from functools import partial
 
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.backups.snapshot_file import SnapshotError
     from requorum.etcd.snapshot import RESCUE
+    from requorum.offline.backups.snapshot_file import SnapshotError
+    from requorum.offline.salvage.choice import choose_history
+    from requorum.offline.salvage.inputs import describe_unopened, open_inputs
+    from requorum.offline.salvage.last_resort import list_uncertain, summarize
+    from requorum.offline.salvage.local_etcd import find_etcd
+    from requorum.offline.salvage.output import OutputError, check_output, listing_beside, write_output
+    from requorum.offline.salvage.rebuild import describe_inputs, open_sources, rebuild
     from requorum.plugin import signals
     from requorum.remote import RemoteError, temp_directory
-    from requorum.salvage.choice import choose_history
-    from requorum.salvage.inputs import describe_unopened, open_inputs
-    from requorum.salvage.last_resort import list_uncertain, summarize
-    from requorum.salvage.local_etcd import find_etcd
-    from requorum.salvage.output import OutputError, check_output, listing_beside, write_output
-    from requorum.salvage.rebuild import describe_inputs, open_sources, rebuild
 
     identities = identities_of(args)
     if args.rescue and args.to_revision:
@@ -176,7 +176,7 @@ def advice_for(
     bumps: bool = False,
 ) -> Advice:
     """Return the advice whose commands salvage these paths."""
-    from requorum.salvage.advice import PathAdvice
+    from requorum.offline.salvage.advice import PathAdvice
 
     keys = identity_arguments(identities)
     options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
@@ -216,7 +216,7 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
     """Return how to restore the snapshot. `bump` is the bump that it still needs."""
     from requorum.etcd.bump import restore_flags
     from requorum.etcd.versions import release_of
-    from requorum.facts.deployment.offline import DISTRIBUTIONS_GUIDE
+    from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
 
     steps = []
     if made.database.is_k3s:
@@ -250,10 +250,10 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
 
 def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest: int, notes: Sequence[str]) -> None:
     from requorum.audit.stdout import show
-    from requorum.audit.text import plural, visible
+    from requorum.common.text import plural, visible
     from requorum.etcd.bump import MARGIN, Bump
+    from requorum.offline.salvage.last_resort import summarize
     from requorum.plugin.output.layout import labelled
-    from requorum.salvage.last_resort import summarize
 
     chosen, result = made.chosen, made.database
     bump = MARGIN + highest - result.revision if result.is_kubernetes and not made.bump else 0

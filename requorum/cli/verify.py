@@ -10,11 +10,11 @@ import sys
 import time
 from pathlib import Path
 
-from requorum import invocation
 from requorum.cli.cluster import load_cluster, location_argument
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
-from requorum.parsing.location import Location
+from requorum.common import invocation
+from requorum.common.parsing.location import Location
 
 SUMMARY = "check that a run, a backup or a snapshot is intact"
 DETAILS = """\
@@ -90,7 +90,7 @@ def _verify_data(args: argparse.Namespace, kind: str) -> int:
     from requorum.audit.integrity.verify_text import describe_rows
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.audit.stdout import show
-    from requorum.procedures.backup.verification import verify_backup, verify_file
+    from requorum.hosts.procedures.backup.verification import verify_backup, verify_file
 
     if args.digest or args.allowed_signers:
         args.parser.error(f"{args.directory} is a {kind}, which has no seal. Omit --digest and --allowed-signers.")

@@ -6,7 +6,7 @@ import os
 from functools import cache
 from pathlib import Path
 
-_PACKAGE = Path(__file__).resolve().parent
+_PACKAGE = Path(__file__).resolve().parents[1]
 
 IS_INSTALLED = (_PACKAGE / "_bundle").is_dir()
 """Whether this is a wheel's copy of Requorum. An editable install is the checkout itself."""

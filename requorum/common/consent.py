@@ -2,7 +2,7 @@
 
 Invariant: a key in the inventory allows only the losses whose row says so, because it may be left from another outage.
 
-A flag that a resumed run remembers counts as given. `diagnosis.remembered` recalls it only while the loss is the same.
+A flag that a resumed run remembers counts as given. `hosts.diagnosis.remembered` recalls it only while the loss is the same.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from enum import Enum
 from functools import cached_property
 from typing import Any
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 
 _SURVIVOR = ("survivor",)
 _ACCEPT_LOSS = ("accept_loss",)

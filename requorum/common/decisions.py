@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import Any
 
-from requorum.options import DECISIONS
+from requorum.common.options import DECISIONS
 
 DIFFERENCES = ("v3", "v2", "v2-memory", "bump")
 """The comparisons that `--accept-difference` can name. Accepting one says nothing about the others."""

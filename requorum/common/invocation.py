@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import PurePath
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.options import DECISIONS, MODE_FLAGS, MODES
-from requorum.request import COMMAND, KEY_FILE, Request, key_file, program_of
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.options import DECISIONS, MODE_FLAGS, MODES
+from requorum.common.request import COMMAND, KEY_FILE, Request, key_file, program_of
 
 _current = Request()
 

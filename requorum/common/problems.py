@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 
 REBUILD = Decisions(accept_loss=True)
 """What the gate takes a restore or a salvage for: it gives up the data that the members have now."""

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.options import FORKS, MODES, OPTIONS
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.options import FORKS, MODES, OPTIONS
 
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from itertools import pairwise
 
-from requorum.parsing.urls import without_credentials
+from requorum.common.parsing.urls import without_credentials
 
 DISPLAY_LIMIT = 20_000
 """How many characters of one output the report shows. The journal has the rest."""

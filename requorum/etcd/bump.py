@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
+from requorum.common.problems import Problem
 from requorum.etcd.versions import capabilities
-from requorum.problems import Problem
 
 MARGIN = 1_000_000_000
 """How far the revision is raised above the highest known one. At 1,000 writes a second, this covers 11 days."""

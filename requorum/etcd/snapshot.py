@@ -6,8 +6,8 @@ import hashlib
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from requorum.common.rescued import Rescued
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.rescued import Rescued
 
 UPLOAD_PREFIX = "etcd-restore-"
 """Begins the name of a snapshot that was put in a host's backup directory for a restore."""

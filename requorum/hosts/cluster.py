@@ -7,37 +7,37 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from requorum import invocation
 from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine import locks, waits
-from requorum.engine.comparisons.hashes import count_keys
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.host import Host
-from requorum.engine.roles import Role
-from requorum.engine.run import Run, new_run
-from requorum.facts.without_member import emptied_hosts
+from requorum.common import invocation
+from requorum.common.request import Request
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.without_member import emptied_hosts
+from requorum.hosts.plugin import early_changes, outcome, steps, survey
+from requorum.hosts.plugin import early_steps as early
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.recovery import locks, waits
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.host import Host
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run, new_run
+from requorum.hosts.survey.comparisons.hashes import count_keys
 from requorum.inventory import Inventory
-from requorum.platforms.registry import platforms_for
-from requorum.plugin import early_changes
 from requorum.plugin.cluster import Console, ManagedCluster
-from requorum.plugin.hosts import outcome, steps, survey
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.plans.basis import basis_of
-from requorum.plugin.scheduling import early, selection
+from requorum.plugin.scheduling import selection
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.untested_version import check_version
-from requorum.procedures import inspection
-from requorum.procedures.description import Descriptions
-from requorum.procedures.registry import Procedures
-from requorum.request import Request
+from requorum.run.description import Descriptions
 
 if TYPE_CHECKING:
-    from requorum.engine.survey.cluster_status import ClusterStatus
+    from requorum.run.cluster_status import ClusterStatus
 
 
 class HostCluster(ManagedCluster[Run]):
@@ -128,7 +128,7 @@ class HostCluster(ManagedCluster[Run]):
         return hosts
 
     def status(self) -> ClusterStatus:
-        from requorum.engine.survey.cluster_status import cluster_status  # A recovery does not need it.
+        from requorum.run.cluster_status import cluster_status  # A recovery does not need it.
 
         return cluster_status(self.run.inventory, self.run.reached.values(), self.run.current_diagnosis)
 

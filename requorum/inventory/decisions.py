@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.inventory.model import Inventory, match_host_name
 from requorum.inventory.problem import quoted
 

@@ -11,12 +11,18 @@ from pathlib import Path
 
 import yaml
 
-from requorum import bundle
+from requorum.common import bundle
+from requorum.common.parsing.bounded_yaml import (
+    FAST_LOADER,
+    MAX_ALIASED_IN_CONFIG,
+    YamlLimitError,
+    check_limits,
+    without_tabs,
+)
+from requorum.common.parsing.utf8 import printable
 from requorum.inventory import hints
 from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.problem import InventoryError, InventoryProblem, invisible_advice, password_problem, quoted
-from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, YamlLimitError, check_limits, without_tabs
-from requorum.parsing.utf8 import printable
 
 MAX_BYTES = 1 << 18
 """The size limit. An inventory of a hundred hosts takes about 10 KiB."""

@@ -6,11 +6,11 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
+from requorum.common.parsing.host_patterns import PatternError, TooManyHostsError, expand, has_port
 from requorum.inventory import hints
 from requorum.inventory.address import name_fault
 from requorum.inventory.problem import quoted
 from requorum.inventory.value import Value
-from requorum.parsing.host_patterns import PatternError, TooManyHostsError, expand, has_port
 
 MAX_HOSTS = 1000
 """The limit on the hosts of one inventory: etcd hosts, masters and nodes together."""

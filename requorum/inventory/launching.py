@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
+from requorum.common.parsing.setting_names import is_setting
 from requorum.inventory.hints import is_password, likely_meant
 from requorum.inventory.model import Launching
 from requorum.inventory.value import Value
-from requorum.parsing.secrets import HARMLESS_SETTINGS
-from requorum.parsing.setting_names import is_setting
 
 START_COMMAND = "START_COMMAND"
 STOP_COMMAND = "STOP_COMMAND"

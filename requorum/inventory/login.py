@@ -14,13 +14,13 @@ from typing import Any
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 
+from requorum.common.parsing.utf8 import printable
 from requorum.inventory.address import address_fault
 from requorum.inventory.hints import AUTH_FIELDS, SSH_FIELDS
 from requorum.inventory.model import EtcdAuth, Ssh
 from requorum.inventory.paths import read_file_path, read_path
 from requorum.inventory.ssh_config import JUMP
 from requorum.inventory.value import Value
-from requorum.parsing.utf8 import printable
 
 _PUBLIC_KEY_PREFIXES = (b"ssh-", b"ecdsa-sha2-", b"sk-", b"---- BEGIN SSH2 PUBLIC KEY")
 _MAX_KEY_BYTES = 1 << 16

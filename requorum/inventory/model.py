@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Literal
 
-from requorum.consent import Consent
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.parsing.location import Location
+from requorum.common.consent import Consent
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.parsing.location import Location
 
 Runtime = Literal["auto", "service", "container", "compose", "static-pod", "data-only", "k3s", "rke2"]
 CertificatePolicy = Literal["keep", "make"]

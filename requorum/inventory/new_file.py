@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from requorum.init.errors import InitError
 from requorum.inventory import InventoryError, InventoryProblem, load
 from requorum.inventory.document import MAX_BYTES
+from requorum.inventory.init_errors import InitError
 
 
 def find_problems(text: str) -> tuple[InventoryProblem, ...]:

@@ -7,8 +7,8 @@ import re
 import stat
 from pathlib import Path
 
+from requorum.common.parsing.utf8 import printable
 from requorum.inventory.value import Value
-from requorum.parsing.utf8 import printable
 
 _PARTS = ("runbook", "checks")
 _STEPS_DIRECTORY = "a directory that contains runbook/ or checks/"

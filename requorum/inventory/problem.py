@@ -7,9 +7,9 @@ import unicodedata
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.common.parsing.identity import AGE_SECRET
+from requorum.common.parsing.utf8 import printable
 from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
-from requorum.parsing.identity import AGE_SECRET
-from requorum.parsing.utf8 import printable
 
 _MAX_LENGTH = 80
 _MAX_LISTED = 3

@@ -6,11 +6,11 @@ import socket
 from collections.abc import Callable, Collection
 from concurrent.futures import wait
 
+from requorum.common.threads import start_daemon
 from requorum.inventory.address import canonical_address
 from requorum.inventory.model import Host, Inventory
 from requorum.inventory.problem import InventoryProblem, quoted
 from requorum.inventory.ssh_config import Settings, look_up
-from requorum.threads import start_daemon
 
 Resolver = Callable[[str], Collection[str]]
 """Return the addresses of a name. Raises OSError if it has none."""

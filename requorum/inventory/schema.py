@@ -11,6 +11,7 @@ from typing import Literal, TypeVar, get_args
 
 import yaml
 
+from requorum.common.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.inventory.hints import BACKUP_FIELDS, CLIENT_FIELDS, ETCD_FIELDS, HOST_FIELDS, TOP_FIELDS
 from requorum.inventory.host_list import (
@@ -39,7 +40,6 @@ from requorum.inventory.model import (
 from requorum.inventory.paths import read_file_path, read_path, read_steps
 from requorum.inventory.problem import Problems, quoted
 from requorum.inventory.value import Value
-from requorum.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
 
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
 _CERTIFICATE_POLICIES: tuple[CertificatePolicy, ...] = get_args(CertificatePolicy)

@@ -13,9 +13,9 @@ from typing import TypeVar
 
 import yaml
 
+from requorum.common.parsing.utf8 import printable
 from requorum.inventory import hints
 from requorum.inventory.problem import InventoryError, InventoryProblem, Problems, invisible_advice, quoted
-from requorum.parsing.utf8 import printable
 
 _YAML = "tag:yaml.org,2002:"
 _BOOLEANS = dict.fromkeys(("true", "yes", "on", "y", "1"), True) | dict.fromkeys(

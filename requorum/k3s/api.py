@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from requorum.common.problems import Problem
 from requorum.k3s.run import K3sRun, On
 from requorum.plugin import ALWAYS
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note, postcondition, precondition, step
-from requorum.problems import Problem
 from requorum.remote.testinfra import TestinfraHost
 
 __all__ = ["ALWAYS", "On", "ServerHost", "Servers", "note", "postcondition", "precondition", "require", "step"]

@@ -7,11 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
-from requorum import invocation
 from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, Mode, VerdictGiven
 from requorum.audit.report import terms
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.survey.cluster_status import ClusterStatus
+from requorum.common import invocation
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.inventory import Inventory
 from requorum.k3s.api import ServerHost
 from requorum.k3s.run import K3sRun
@@ -23,8 +23,8 @@ from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import INSPECT_HOST
-from requorum.procedures.description import Description, Descriptions, Item
-from requorum.request import Request
+from requorum.run.cluster_status import ClusterStatus
+from requorum.run.description import Description, Descriptions, Item
 
 _RECORDED_STATES: dict[str, MemberState] = {
     "serving": "serving",

@@ -12,16 +12,16 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from requorum import invocation
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import NOSPACE, can_keep_history, suggest_quota
-from requorum.diagnosis.wording import command, lines, member_names
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.urls import host_of
 from requorum.etcd.versions import release_of
+from requorum.hosts.diagnosis.preflight.capacity import NOSPACE, can_keep_history, suggest_quota
+from requorum.hosts.diagnosis.wording import command, lines, member_names
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, RESET_DONE, Server, Survey, name_node
 from requorum.k3s.settings import QUOTA
 from requorum.k3s.work import Salvage, Work
-from requorum.parsing.urls import host_of
 from requorum.remote.endpoint import resolve
 from requorum.remote.sudo import uses_sudo
 

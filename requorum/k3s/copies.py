@@ -12,21 +12,21 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum import invocation
-from requorum.backups.database_file import FileImage, has_checksum
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.wording import command, lines
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.facts.state.database import read_database
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, call, survey_servers
-from requorum.problems import Problem
+from requorum.offline.backups.database_file import FileImage, has_checksum
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.inputs import Input, open_inputs
+from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
 from requorum.remote.client import BULK_BYTES
-from requorum.salvage.inputs import Input, open_inputs
-from requorum.salvage.inspection.member import Inspection, inspect_input
+from requorum.remote.probes.database import read_database
 
 _REPLACED = re.compile(rf"/db/({ASIDE_PREFIX}|etcd-old-)")
 _TRANSFER_SECONDS = 3600

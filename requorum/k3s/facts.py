@@ -11,22 +11,22 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum.bundle import shell_script
-from requorum.diagnosis.preflight.capacity import NOSPACE
-from requorum.engine.survey.surveyor import as_unreachable
+from requorum.common.bundle import shell_script
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.threads import read_each
 from requorum.etcd.config.values import parse_quota
 from requorum.etcd.storage.data_dir import Crash
-from requorum.facts.host import UnreachableHost
-from requorum.facts.network import ports
-from requorum.facts.state import service_log
-from requorum.facts.state.api import Api, parse_list, parse_status
+from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.facts.state import service_log
+from requorum.hosts.facts.state.api import Api, parse_list, parse_status
+from requorum.hosts.survey.surveyor import as_unreachable
 from requorum.inventory import Inventory
 from requorum.k3s.settings import Settings, SettingsError, Token, read_settings
-from requorum.parsing.urls import THIS_MACHINE, host_of
+from requorum.offline.salvage.inspection.member import Inspection
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote, RemoteError, harmless
-from requorum.salvage.inspection.member import Inspection
-from requorum.threads import read_each
+from requorum.remote.probes import ports
 
 SETTLE_SECONDS = 20
 """How long a server that has just started gets to serve."""
@@ -48,7 +48,7 @@ _UNASKED = Api(None, None, linear=False, error="")
 def call(function: str, *arguments: str) -> str:
     """Return the command that runs a function of server.sh."""
     heading = f"#: {function.replace('_', ' ')}"
-    functions = shell_script("facts/machine/unmounted.sh") + shell_script("k3s/server.sh")
+    functions = shell_script("remote/probes/unmounted.sh") + shell_script("k3s/server.sh")
     return f"{heading}\n{functions}{shlex.join([function, *arguments])}"
 
 

@@ -7,12 +7,12 @@ from contextlib import suppress
 
 from requorum.etcd.storage.backend import DbMember, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.deployment import distributions
-from requorum.facts.state.api import Member
-from requorum.facts.state.database import read_database
+from requorum.hosts.facts.state.api import Member
 from requorum.k3s.facts import Server
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote
+from requorum.remote.probes import distributions
+from requorum.remote.probes.database import read_database
 
 
 def find_program(remote: Remote) -> str:

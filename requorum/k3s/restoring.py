@@ -8,28 +8,28 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum import invocation
-from requorum.audit.text import plural
-from requorum.backups.snapshot_file import SnapshotError, read_file
-from requorum.consent import Consent, LossKind, flags_for
-from requorum.diagnosis.wording import command, lines
+from requorum.common import invocation
+from requorum.common.consent import Consent, LossKind, flags_for
+from requorum.common.problems import Evidence, Problem, RefusalError
+from requorum.common.request import identity_arguments
+from requorum.common.text import plural
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.descent import Relation
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.histories import plan_command
 from requorum.k3s.work import Salvage
-from requorum.problems import Evidence, Problem, RefusalError
-from requorum.request import identity_arguments
-from requorum.salvage.advice import PathAdvice, find_unused_output
-from requorum.salvage.choice import Choice
-from requorum.salvage.inputs import open_inputs
-from requorum.salvage.inspection.histories import Histories, History, has_known_writes
-from requorum.salvage.inspection.member import Inspection, inspect_input
-from requorum.salvage.rebuild import open_sources
-from requorum.salvage.sources import find_writer
+from requorum.offline.backups.snapshot_file import SnapshotError, read_file
+from requorum.offline.salvage.advice import PathAdvice, find_unused_output
+from requorum.offline.salvage.choice import Choice
+from requorum.offline.salvage.inputs import open_inputs
+from requorum.offline.salvage.inspection.histories import Histories, History, has_known_writes
+from requorum.offline.salvage.inspection.member import Inspection, inspect_input
+from requorum.offline.salvage.rebuild import open_sources
+from requorum.offline.salvage.sources import find_writer
 
 
 @dataclass(frozen=True)

@@ -12,15 +12,16 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain
 
-from requorum.consent import LossKind
-from requorum.decisions import Decisions
-from requorum.diagnosis.loss import Loss
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, can_keep_history
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.wording import lines, member_name
+from requorum.common.consent import LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of, with_known_urls
-from requorum.facts.state.api import Member
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE, can_keep_history
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.wording import lines, member_name
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory, match_host_name
 from requorum.k3s import findings, restoring
 from requorum.k3s.copies import Copies, Copy
@@ -29,8 +30,7 @@ from requorum.k3s.histories import Kept, choose_data, plan_command
 from requorum.k3s.restoring import Given
 from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
-from requorum.parsing.urls import host_of
-from requorum.problems import Evidence, Problem, RefusalError, refuse_if
+from requorum.run.loss import Loss
 
 Probe = Callable[[Sequence[str]], Mapping[str, Sequence[str]]]
 """Returns the given URLs that accept a connection, for each server that has tried them."""

@@ -9,11 +9,9 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.changes.executor import Executor
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.base_run import BaseRun
-from requorum.engine.roles import CONTROL_NODE
+from requorum.common.problems import Problem, RefusalError
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.k3s.commands import Instructions, Stage
 from requorum.k3s.copies import Copies
 from requorum.k3s.facts import Survey, probe_peers, survey_servers
@@ -21,8 +19,10 @@ from requorum.k3s.histories import describe_data
 from requorum.k3s.restoring import open_given
 from requorum.k3s.rules import Judge
 from requorum.k3s.work import Work
-from requorum.problems import Problem, RefusalError
+from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import Remote
+from requorum.run.base_run import BaseRun
+from requorum.run.executor import Executor
 
 
 class On(str, Enum):

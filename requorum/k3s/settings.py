@@ -16,15 +16,15 @@ from dataclasses import dataclass, field
 
 import yaml
 
+from requorum.common.parsing import bounded_yaml
 from requorum.etcd.config.command import Files
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import plain
 from requorum.etcd.config.values import parse_quota
-from requorum.facts.deployment import config_files
-from requorum.facts.deployment.distributions import DISTRIBUTIONS, Distribution
-from requorum.parsing import bounded_yaml
+from requorum.hosts.launchers.facts import config_files
 from requorum.remote import Remote
+from requorum.remote.probes.distributions import DISTRIBUTIONS, Distribution
 
 QUOTA = "quota-backend-bytes"
 _SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t": "token"}

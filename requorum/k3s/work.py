@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.facts.state.api import Member
+from requorum.common.problems import Problem
+from requorum.hosts.facts.state.api import Member
 from requorum.k3s.settings import Token
-from requorum.problems import Problem
 
 
 @dataclass(frozen=True)

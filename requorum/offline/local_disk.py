@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from requorum.facts.machine.disk import Room
+from requorum.remote.probes.disk import Room
 
 
 def measure_locally(directory: Path | str) -> Room:

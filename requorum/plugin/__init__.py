@@ -1,6 +1,6 @@
 """The pytest plugin: the step API, step ordering, command-line options and terminal output."""
 
-from requorum.diagnosis.verdict.names import Verdict
+from requorum.run.verdict import Verdict
 
 # Sets of verdicts for `step(when=...)`.
 LOST = frozenset({Verdict.LOST})

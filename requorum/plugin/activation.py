@@ -10,10 +10,12 @@ from typing import Any
 import pytest
 from pluggy import PluggyTeardownRaisedWarning
 
-from requorum import invocation
 from requorum.audit.journal.records import Mode
-from requorum.engine import locks
-from requorum.engine.survey import wal_cache
+from requorum.common import invocation
+from requorum.common.request import Request
+from requorum.hosts.plugin.readiness import ReadinessRunner
+from requorum.hosts.recovery import locks
+from requorum.hosts.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
 from requorum.plugin.controller import WAL_KEY, WORKER_INPUT_KEY, Controller
@@ -23,12 +25,10 @@ from requorum.plugin.plans import approval as plan_approval
 from requorum.plugin.plans import simulation as plan_simulation
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
-from requorum.plugin.scheduling.readiness import ReadinessRunner
 from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
 from requorum.plugin.state import RUN, on_hosts
-from requorum.request import Request
 
 NAME = "requorum-steps"
 _USUAL_MEMBERS = 5

@@ -13,21 +13,21 @@ import pytest
 
 from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
-from requorum.audit.text import plural
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.base_run import BaseRun
+from requorum.common.request import Request
+from requorum.common.text import plural
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.inventory import Inventory
 from requorum.plugin.output.screen import Write
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
-from requorum.procedures.description import Descriptions, SomeRun_co
-from requorum.request import Request
+from requorum.run.base_run import BaseRun
+from requorum.run.description import Descriptions, SomeRun_co
 
 if TYPE_CHECKING:
-    from requorum.engine.survey.cluster_status import ClusterStatus
+    from requorum.run.cluster_status import ClusterStatus
 
 IMPLEMENTATIONS = {
-    "hosts": "requorum.plugin.hosts.cluster:HostCluster",
+    "hosts": "requorum.hosts.cluster:HostCluster",
     "statefulset": "requorum.statefulset.cluster:StatefulSetCluster",
     "k3s": "requorum.k3s.cluster:K3sCluster",
 }

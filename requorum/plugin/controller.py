@@ -12,16 +12,17 @@ import pytest
 
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
-from requorum.audit.text import visible
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine import locks
-from requorum.engine.base_run import BaseRun
-from requorum.engine.survey import wal_cache
+from requorum.common.request import Request
+from requorum.common.text import visible
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.plugin.early_changes import EarlyChangeError
+from requorum.hosts.procedures import inspection
+from requorum.hosts.recovery import locks
+from requorum.hosts.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.cluster import Console, implementation_for
-from requorum.plugin.early_changes import EarlyChangeError
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
@@ -40,11 +41,10 @@ from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
 from requorum.plugin.untested_version import OPTION, check_version
-from requorum.procedures import inspection
-from requorum.procedures.description import Description
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
-from requorum.request import Request
+from requorum.run.base_run import BaseRun
+from requorum.run.description import Description
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController

@@ -18,17 +18,17 @@ from pathlib import Path
 
 import pytest
 
-from requorum import invocation
 from requorum.audit.integrity.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, write_seal
 from requorum.audit.integrity.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
 from requorum.audit.journal.file import SEAL, JournalError
 from requorum.audit.journal.records import Ended
-from requorum.engine.base_run import BaseRun
-from requorum.engine.earlier_runs import MAX_BYTES
+from requorum.common import invocation
 from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write, is_brief
+from requorum.run.base_run import BaseRun
+from requorum.run.earlier_runs import MAX_BYTES
 
 RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page")
 """The modules that are imported late."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.imports import quick_imports
+from requorum.common.imports import quick_imports
 from requorum.plugin import alluredir, options, passwords
 from requorum.plugin.plans import simulation as plan_simulation
 

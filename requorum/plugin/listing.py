@@ -19,8 +19,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.text import visible
-from requorum.engine.roles import LocalRole
+from requorum.common.text import visible
+from requorum.hosts.recovery.roles import LocalRole
 from requorum.plugin import ABORT, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.terminal import display_name

@@ -16,18 +16,18 @@ from typing import Literal, cast
 
 import pytest
 
-from requorum import bundle, invocation
 from requorum.audit.journal.records import Mode
-from requorum.decisions import DIFFERENCES, Decisions, parse_size
+from requorum.common import bundle, invocation
+from requorum.common.decisions import DIFFERENCES, Decisions, parse_size
+from requorum.common.options import DECISIONS, MODE_FLAGS, OPTIONS
+from requorum.common.parsing.identity import parse_identity_paths
+from requorum.common.parsing.location import parse_location
+from requorum.common.request import UNDELETE_OPTIONS, Request, UndeleteRequest
 from requorum.etcd.snapshot import LATEST, RESCUE
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
-from requorum.options import DECISIONS, MODE_FLAGS, OPTIONS
-from requorum.parsing.identity import parse_identity_paths
-from requorum.parsing.location import parse_location
 from requorum.plugin.output.layout import wrap
-from requorum.request import UNDELETE_OPTIONS, Request, UndeleteRequest
 
 PROJECT = bundle.ROOT
 """The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""
@@ -345,7 +345,7 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
-    from requorum.procedures.registry import REPAIRS
+    from requorum.hosts.procedures.registry import REPAIRS
 
     asked = {"replace": replace, "quota": quota}  # These repairs have the names of their flags.
     for repair in REPAIRS:

@@ -17,14 +17,14 @@ from requorum.audit.journal.records import (
     StepBegan,
     StepEnded,
 )
-from requorum.audit.text import plural, title_of
-from requorum.diagnosis.health import NO_CERTIFICATES
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.base_run import BaseRun
+from requorum.common.problems import BUG_REPORT
+from requorum.common.text import plural, title_of
+from requorum.hosts.diagnosis.health import NO_CERTIFICATES
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import unique
 from requorum.plugin.run_hooks import hooks_of
-from requorum.problems import BUG_REPORT
+from requorum.run.base_run import BaseRun
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
+from requorum.common.request import Request
 from requorum.inventory import Inventory, ssh_config
 from requorum.plugin import options
 from requorum.remote import credentials
 from requorum.remote.etcd_login import collect_passwords
 from requorum.remote.prepare import prepare_logins
-from requorum.request import Request
 
 WORKER_INPUT_KEY = "requorum_logins"
 _PIPE_VARIABLE = "REQUORUM_LOGINS_FD"

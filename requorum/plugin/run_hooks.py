@@ -7,13 +7,13 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.base_run import BaseRun
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.plugin.output.screen import Write
 from requorum.plugin.steps.definition import Step
-from requorum.procedures.description import Item
+from requorum.run.base_run import BaseRun
+from requorum.run.description import Item
 
-IMPLEMENTATIONS = {"hosts": "requorum.plugin.hosts.run_hooks:HostRunHooks"}
+IMPLEMENTATIONS = {"hosts": "requorum.hosts.plugin.run_hooks:HostRunHooks"}
 """By the kind of the inventory. Any other kind gets the defaults."""
 
 

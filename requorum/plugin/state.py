@@ -6,8 +6,8 @@ from typing import cast
 
 import pytest
 
-from requorum.engine.base_run import BaseRun
-from requorum.engine.run import Run
+from requorum.hosts.recovery.run import Run
+from requorum.run.base_run import BaseRun
 
 RUN = pytest.StashKey[BaseRun]()
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from requorum import bundle
-from requorum.engine.base_run import BaseRun
+from requorum.common import bundle
 from requorum.etcd.versions import capabilities
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.confirm import NotConfirmedError
+from requorum.run.base_run import BaseRun
 
 OPTION = "--allow-untested-version"
 UNTESTED_ADVICE = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from requorum.problems import BUG_REPORT
+from requorum.common.problems import BUG_REPORT
 from requorum.remote.errors import RemoteError
 from requorum.remote.recording import recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import Output, Result

@@ -13,7 +13,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
 
-from requorum import progress
+from requorum.common import progress
 from requorum.remote import lock as hostlock
 from requorum.remote import openssh, sudo_log
 from requorum.remote import script as wire

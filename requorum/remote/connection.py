@@ -18,6 +18,7 @@ from typing import BinaryIO, TypeVar
 
 import paramiko
 
+from requorum.common.threads import start_daemon
 from requorum.inventory.resolve import resolve_within
 from requorum.remote.auth import OnLocked, OutOfAttemptsError, log_in
 from requorum.remote.channel import CHUNK, SessionLimitError, SessionLostError, SessionRefusedError, Sink, read_blocks
@@ -31,7 +32,6 @@ from requorum.remote.errors import (
 )
 from requorum.remote.host_key import lookup, prefer_known, verify
 from requorum.remote.jump_queue import JumpQueue, shared_slot
-from requorum.threads import start_daemon
 
 KEEPALIVE_SECONDS = 15
 TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long without an acknowledgement

@@ -16,10 +16,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
+from requorum.common.threads import start_daemon
 from requorum.remote.connection import SshConnection, connect, no_response
 from requorum.remote.endpoint import Endpoint, Host, resolve
 from requorum.remote.errors import LoginRefusedError, UnreachableError
-from requorum.threads import start_daemon
 
 TIMEOUT_SECONDS = 10.0
 SHORT_SECONDS, ATTEMPT_SECONDS = 3.0, 0.25

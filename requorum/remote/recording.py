@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from functools import lru_cache
 
-from requorum.parsing.secrets import redact_log
+from requorum.common.parsing.secrets import redact_log
 from requorum.remote.redact import redact
 
 OutputFilter = Callable[[str], str]

@@ -1,4 +1,4 @@
-"""The deny-list, which removes recognisable secrets from free text. `parsing.secrets` has the allow-list."""
+"""The deny-list, which removes recognisable secrets from free text. `common.parsing.secrets` has the allow-list."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import base64
 import binascii
 import re
 
-from requorum.parsing.identity import AGE_SECRET
-from requorum.parsing.urls import HIDDEN, without_credentials
+from requorum.common.parsing.identity import AGE_SECRET
+from requorum.common.parsing.urls import HIDDEN, without_credentials
 
 # Each pattern starts with a rare token for speed, because all recorded text passes through all of them.
 # A block without its END line is hidden to the end of the text: the output may have been truncated.

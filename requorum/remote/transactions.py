@@ -7,7 +7,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from requorum.client.base import Pair
+from requorum.etcd.api.client import Pair
 from requorum.remote import RemoteError
 
 SECONDS = 60

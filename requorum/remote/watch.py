@@ -18,7 +18,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING
 
-from requorum import progress
+from requorum.common import progress
 
 if TYPE_CHECKING:
     from requorum.remote.channel import Sink

@@ -20,16 +20,16 @@ from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
 from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode, ProbeWritten
 from requorum.audit.journal.records import Run as RunRecord
-from requorum.changes.executor import Executor
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
+from requorum.common.request import Request
 from requorum.etcd.bump import Bump
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.recovery.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.inventory import Inventory
 from requorum.inventory.ssh_config import current_user
 from requorum.remote import CommandEnded
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
-from requorum.request import Request
+from requorum.run.executor import Executor
 
 T = TypeVar("T")
 SomeRun = TypeVar("SomeRun", bound="BaseRun")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.audit.text import plural
+from requorum.common.text import plural
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Writes
 

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from requorum.backups.catalog import backups_location, open_backups
-from requorum.diagnosis.preflight.capacity import database_bytes, quota_bytes
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificates import Certificates
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes, quota_bytes
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.certificates import Certificates
 from requorum.inventory import Inventory
+from requorum.offline.backups.catalog import backups_location, open_backups
 
 
 @dataclass(frozen=True, slots=True)

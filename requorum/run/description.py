@@ -8,9 +8,9 @@ from typing import Generic, NamedTuple, TypeVar
 
 from requorum.audit.journal.records import Record
 from requorum.audit.report.terms import Terms
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.base_run import BaseRun
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.run.base_run import BaseRun
 
 Item = tuple[str, str]
 """A label and its text. An item without a label is a paragraph of its own."""

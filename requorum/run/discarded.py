@@ -13,20 +13,20 @@ from functools import cache
 from pathlib import Path
 from typing import Protocol
 
-from requorum import invocation
 from requorum.audit.journal.records import DISCARDED, KeysDiscarded, Noted, NoteTopic
 from requorum.audit.report.discarded import merge_alike
-from requorum.audit.text import plural, size
-from requorum.backups.format import SavedFile
-from requorum.consent import LossKind
-from requorum.diagnosis.wording import command, lines
-from requorum.engine.base_run import BaseRun
-from requorum.engine.local_disk import measure_locally
-from requorum.engine.roles import CONTROL_NODE
-from requorum.parsing.utf8 import escape
+from requorum.common import invocation
+from requorum.common.consent import LossKind
+from requorum.common.parsing.utf8 import escape
+from requorum.common.text import plural, size
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.offline.backups.format import SavedFile
+from requorum.offline.local_disk import measure_locally
+from requorum.offline.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
+from requorum.offline.salvage.reading.source import Source, open_remains, open_source
 from requorum.remote.atomic_file import atomic_file
-from requorum.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
-from requorum.salvage.reading.source import Source, open_remains, open_source
+from requorum.run.base_run import BaseRun
 
 KEYS_IN_REPORT = 200
 """How many keys of each kind the journal and the report have. The file has all of them."""

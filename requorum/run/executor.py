@@ -14,14 +14,14 @@ from typing import TypeVar
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ProbeWritten
-from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell, describe_failure
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.facts.client_host import ClientHostFacts
-from requorum.facts.host import HostFacts
+from requorum.common.threads import start_daemon
+from requorum.hosts.changes.base import Change, ChangeFailedError, ClientChange, Shell, describe_failure
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.facts.client_host import ClientHostFacts
+from requorum.hosts.facts.host import HostFacts
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
 from requorum.remote.recording import recorded_command
 from requorum.remote.testinfra import run_for_step
-from requorum.threads import start_daemon
 
 _Reply = TypeVar("_Reply")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from requorum.diagnosis.wording import lines
+from requorum.hosts.diagnosis.wording import lines
 
 
 class Unread(Enum):

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from requorum import invocation
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.wording import command, lines
-from requorum.engine.run import Run
-from requorum.problems import Problem
+from requorum.common import invocation
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.recovery.run import Run
 
 
 @dataclass(frozen=True)

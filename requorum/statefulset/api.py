@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from pathlib import PurePosixPath
 
-from requorum.diagnosis.health import CERTIFICATE_DAYS
-from requorum.diagnosis.member_names import check_unique_names
+from requorum.etcd.api.member_names import check_unique_names
+from requorum.hosts.diagnosis.health import CERTIFICATE_DAYS
+from requorum.hosts.procedures.backup.verification import read_saved_snapshot
 from requorum.plugin import ABORT, ACTS, ALWAYS, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step
 from requorum.plugin.steps.waiting import wait_for, wait_until
-from requorum.procedures.backup.newest import inspect_newest_backup
-from requorum.procedures.backup.verification import read_saved_snapshot
+from requorum.run.backup.newest import inspect_newest_backup
 from requorum.statefulset.access.client_certificates import list_expired_clients
 from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.changes.files import CHECKSUMS

@@ -6,13 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from requorum import invocation
 from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.wording import lines
-from requorum.engine.earlier_runs import outline_earlier_runs
-from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status, list_expiries
+from requorum.common import invocation
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.wording import lines
 from requorum.inventory import Inventory
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.plugin.cluster import Console, ManagedCluster
@@ -22,10 +21,11 @@ from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import INSPECT_HOST
-from requorum.procedures.description import Descriptions
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
-from requorum.request import Request
+from requorum.run.cluster_status import ClusterStatus, cluster_status, list_expiries
+from requorum.run.description import Descriptions
+from requorum.run.earlier_runs import outline_earlier_runs
 from requorum.statefulset.access.lock import ABANDONED_SECONDS, LockState
 from requorum.statefulset.access.permissions import TO_CHECK, TO_READ_DATA, TO_RECOVER, require_access
 from requorum.statefulset.access.service_account import prefer_service_account

@@ -6,9 +6,9 @@ import shutil
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-from requorum.engine.discarded.listing import list_discarded, require_room
 from requorum.etcd.storage.errors import DataError
 from requorum.remote import RemoteError, temp_directory
+from requorum.run.discarded import list_discarded, require_room
 from requorum.statefulset.data.copies import Directories, fetch_volume, list_volume
 from requorum.statefulset.run import StatefulSetRun
 

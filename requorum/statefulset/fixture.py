@@ -6,14 +6,15 @@ import time
 from collections.abc import Iterable, Sequence
 from functools import partial
 
-from requorum import progress
-from requorum.facts.shell import PROBE
-from requorum.platforms.patroni.elections import wait_for_cycle
-from requorum.platforms.patroni.rules import list_tasks
+from requorum.common import progress
+from requorum.common.problems import Problem, RefusalError
+from requorum.common.threads import map_concurrently
+from requorum.hosts.facts.shell import PROBE
+from requorum.offline.salvage.inspection.space import advise_on_writers
 from requorum.plugin.steps.assertions import require
-from requorum.problems import Problem, RefusalError
 from requorum.remote.testinfra import TestinfraHost
-from requorum.salvage.inspection.space import advise_on_writers
+from requorum.run.patroni.elections import wait_for_cycle
+from requorum.run.patroni.rules import list_tasks
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.permissions import check_permissions
 from requorum.statefulset.access.pod_files import has_deleted_database
@@ -48,7 +49,6 @@ from requorum.statefulset.rules.traps import (
 )
 from requorum.statefulset.run import StatefulSetRun
 from requorum.statefulset.trial import check_programs, check_scheduling
-from requorum.threads import map_concurrently
 
 _REFUSAL_SECONDS = 30
 """How long a wait puts up with a refused login. A start script may still be creating the users."""

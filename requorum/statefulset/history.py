@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 
-from requorum.facts.host import UnreachableHost
+from requorum.common.problems import RefusalError, refuse_if
+from requorum.common.request import Request
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.procedures.restore.salvage.history import History, explain_no_revision
 from requorum.inventory.statefulset import StatefulSetInventory
-from requorum.problems import RefusalError, refuse_if
-from requorum.procedures.restore.salvage.history import History, explain_no_revision
+from requorum.offline.salvage.advice import RECOVERY
+from requorum.offline.salvage.choice import Choice, choose_history
+from requorum.offline.salvage.paths import PathProvider
+from requorum.offline.salvage.sources import Sources
 from requorum.remote import temp_directory
-from requorum.request import Request
-from requorum.salvage.advice import RECOVERY
-from requorum.salvage.choice import Choice, choose_history
-from requorum.salvage.paths import PathProvider
-from requorum.salvage.sources import Sources
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
 from requorum.statefulset.access.session import Session

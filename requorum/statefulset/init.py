@@ -9,10 +9,10 @@ from pathlib import Path
 
 import yaml
 
-from requorum import invocation
-from requorum.diagnosis.wording import command, lines
-from requorum.init import output
-from requorum.init.errors import InitError, MemberListError
+from requorum.common import invocation
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.inventory import new_file as output
+from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.inventory.statefulset import Observed, Target, is_object_name
 from requorum.plugin.output.layout import labelled
 from requorum.remote import RemoteError

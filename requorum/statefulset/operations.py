@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import Change
-from requorum.engine.roles import CONTROL_NODE
 from requorum.etcd.versions import capabilities
+from requorum.hosts.changes.base import Change
+from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.changes.fence import SetRange, WithdrawPod
 from requorum.statefulset.changes.files import (

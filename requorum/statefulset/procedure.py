@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from requorum import invocation
 from requorum.audit import plan_file
 from requorum.audit.journal.records import Record, RepairFound, SnapshotGiven
 from requorum.audit.report import terms
 from requorum.audit.report.terms import Terms
-from requorum.audit.text import plural
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import lines
+from requorum.common import invocation
+from requorum.common.text import plural
 from requorum.etcd.snapshot import LATEST
-from requorum.platforms.patroni.rules import make_plan
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.procedures.repair import REPAIR_ROLE
 from requorum.plugin.plans.basis import REJOINS
-from requorum.procedures.description import Description, Item
-from requorum.procedures.repair import REPAIR_ROLE
+from requorum.run.description import Description, Item
+from requorum.run.patroni.rules import make_plan
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.rules.abort import is_past_no_return
 from requorum.statefulset.rules.fence import describe_fence

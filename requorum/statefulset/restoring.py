@@ -6,14 +6,14 @@ from contextlib import ExitStack, closing
 from functools import cached_property
 from itertools import combinations
 
-from requorum.backups.snapshot_file import SnapshotError, read_users
+from requorum.common.problems import Problem
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.facts.host import MissingFactError
-from requorum.facts.state.api import Hash
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.facts.state.api import Hash
+from requorum.offline.backups.snapshot_file import SnapshotError, read_users
+from requorum.offline.salvage.compaction import compact_snapshot
 from requorum.plugin.steps.step import note
-from requorum.problems import Problem
 from requorum.remote import temp_directory
-from requorum.salvage.compaction import compact_snapshot
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.copies import Copies

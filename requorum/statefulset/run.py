@@ -10,16 +10,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from requorum.changes.executor import Executor, Model
-from requorum.consent import LossKind
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.base_run import BaseRun
-from requorum.engine.roles import CONTROL_NODE
+from requorum.common.consent import LossKind
+from requorum.common.request import UndeleteRequest
 from requorum.etcd.snapshot import Snapshot
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.remote import temp_directory
-from requorum.request import UndeleteRequest
+from requorum.run.base_run import BaseRun
+from requorum.run.executor import Executor, Model
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.permissions import Permission

@@ -6,8 +6,9 @@ import re
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from requorum.diagnosis.wording import command, lines
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.common.threads import read_each
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.remote import RemoteError
 from requorum.statefulset.access import admission
 from requorum.statefulset.access.kubectl import PodRefusedError
@@ -17,7 +18,6 @@ from requorum.statefulset.access.programs import TO_WORK_ON_VOLUMES, ProgramsMis
 from requorum.statefulset.access.session import Session, maintenance_name
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.rules.work import Work
-from requorum.threads import read_each
 
 _LACKS_ROOM = re.compile("Insufficient |Too many pods|max volume count")
 """The scheduler's words for what the member's present pod will free."""

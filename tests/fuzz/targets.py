@@ -10,9 +10,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.backups.database_file import inspect_database
-from requorum.backups.key_store import SnapshotStore
-from requorum.backups.snapshot_file import FileImage, SnapshotError, read_file
 from requorum.etcd.storage import ancestry, backend, descent, raft_snapshot
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.control_plane import has_kubernetes_write
@@ -32,14 +29,17 @@ from requorum.etcd.storage.wal.conf_change import read_changes
 from requorum.etcd.storage.wal.decode import read_entry, read_record, read_state
 from requorum.etcd.storage.wal.log import LogReader
 from requorum.etcd.storage.wal.remains import read_remains
-from requorum.salvage.inputs import Input
-from requorum.salvage.inspection import output
-from requorum.salvage.inspection.comparison import compare
-from requorum.salvage.inspection.histories import Histories
-from requorum.salvage.inspection.member import inspect_input
-from requorum.salvage.inspection.prediction import predict_rescue
-from requorum.salvage.rescue.plan import plan_rescue
-from requorum.salvage.rescue.result import Database
+from requorum.offline.backups.database_file import inspect_database
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, read_file
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.inspection import output
+from requorum.offline.salvage.inspection.comparison import compare
+from requorum.offline.salvage.inspection.histories import Histories
+from requorum.offline.salvage.inspection.member import inspect_input
+from requorum.offline.salvage.inspection.prediction import predict_rescue
+from requorum.offline.salvage.rescue.plan import plan_rescue
+from requorum.offline.salvage.rescue.result import Database
 from tests.fuzz import seeds
 from tests.fuzz.mutations import PAGE, Mutator, split_member
 from tests.unit.etcd.request_writer import entries

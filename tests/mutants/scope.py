@@ -10,13 +10,13 @@ ROOT = Path(__file__).parents[2]
 REPORTS = ROOT / "reports/mutants"
 
 COMPLETE = (
-    "requorum/consent.py",
-    "requorum/diagnosis/assessment/selection.py",
-    "requorum/diagnosis/survivor.py",
+    "requorum/common/consent.py",
+    "requorum/hosts/diagnosis/assessment/selection.py",
+    "requorum/hosts/diagnosis/assessment/survivor.py",
 )
 """Every mutant of these modules is run."""
 
-SAMPLED = ("requorum/diagnosis", "requorum/statefulset/rules")
+SAMPLED = ("requorum/hosts/diagnosis", "requorum/statefulset/rules")
 """The sample is drawn from the other modules in these directories."""
 
 JUDGES = (

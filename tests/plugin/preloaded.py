@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib import import_module
 
-from requorum.imports import quick_imports
+from requorum.common.imports import quick_imports
 
 # Not xdist: it gives its workers the import path from the time of its own import.
 MODULES = (

@@ -40,22 +40,22 @@ from types import SimpleNamespace as Fake
 import pytest
 import testinfra.host
 
-from requorum.imports import quick_imports
+from requorum.common.imports import quick_imports
 
 with quick_imports():
-    from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-    from requorum.diagnosis.loss import Loss
-    from requorum.changes.executor import Model
-    from requorum.engine.fixtures.cluster import Cluster
+    from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+    from requorum.run.loss import Loss
+    from requorum.run.executor import Model
+    from requorum.hosts.recovery.fixtures.cluster import Cluster
     from requorum.remote import testinfra_host
-    from requorum.engine.run import Run
-    from requorum.engine.survey.surveyor import PendingRead
+    from requorum.hosts.recovery.run import Run
+    from requorum.hosts.survey.surveyor import PendingRead
     from requorum.plugin import options
-    from requorum.plugin.hosts.cluster import HostCluster
-    from requorum.problems import Problem
-    from requorum.procedures import inspection
+    from requorum.hosts.cluster import HostCluster
+    from requorum.common.problems import Problem
+    from requorum.hosts.procedures import inspection
     from requorum.plugin.state import run_of
-    from requorum.diagnosis.rollback import RollbackPlan
+    from requorum.hosts.diagnosis.rollback import RollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"
@@ -120,7 +120,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.changes import Change, ChangeFailedError
+from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.remote import ConnectionLostError
 from requorum.api import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
 

@@ -17,7 +17,7 @@ both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
 @pytest.fixture(autouse=True)
 def started_by_the_command(project: Project) -> None:
     (project.folder / "conftest.py").write_text(
-        f"{CONFTEST}\nfrom requorum import invocation, request\n"
+        f"{CONFTEST}\nfrom requorum.common import invocation, request\n"
         f"invocation.remember(request.Request(typed={tuple(TYPED.split())!r}))"
     )
 

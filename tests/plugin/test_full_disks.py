@@ -13,13 +13,13 @@ import pytest
 from requorum.api import Problem, postcondition, precondition, require
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import PhaseEnded
-from requorum.engine.run import Run
-from requorum.facts.machine import disk
+from requorum.hosts.plugin import full_disks
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import load
-from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, journal_failure, set_current_step
 from requorum.remote import CONTROL_NODE_LABEL, temp_directory
+from requorum.remote.probes import disk
 
 
 @dataclass

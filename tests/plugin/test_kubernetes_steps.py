@@ -12,7 +12,7 @@ from tests.plugin.small_project import Project
 
 STEPS = Path(__file__).parents[2] / "runbook/test_platform_kubernetes.py"
 SURVEY = """
-from requorum.engine.host import Host
+from requorum.hosts.recovery.host import Host
 from requorum.remote import Remote, Result
 from tests.unit import builders
 from tests.unit.platforms.kubernetes.test_steps import stacked

@@ -14,8 +14,8 @@ from tests.plugin.small_project import Project
 from tests.unit.builders import name
 
 MODULE = """
-from requorum.problems import Problem
-from requorum.procedures.repair import Repair
+from requorum.common.problems import Problem
+from requorum.hosts.procedures.repair import Repair
 
 
 class ClearAlarm(Repair):
@@ -67,7 +67,7 @@ def test_undo(etcd):
 SHARED_STEPS = """
 from fake_steps import HERE, test_can_be_undone, test_look, test_survivor
 from requorum.api import ACTS, Role, operations, precondition, step, uncorrected
-from requorum.problems import Problem
+from requorum.common.problems import Problem
 
 
 @step(12, "Check the host", on=Role.REACHED, when=ACTS)
@@ -86,11 +86,11 @@ def test_write_marker(etcd, cluster):
 
 FAKE_HOSTS = """
 from alarm import ClearAlarm
-from requorum import bundle
-from requorum.engine import locks
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.facts import marker
-from requorum.procedures import registry
+from requorum.common import bundle
+from requorum.hosts.recovery import locks
+from requorum.hosts.survey.authentication import LoginCheck
+from requorum.hosts.facts import marker
+from requorum.hosts.procedures import registry
 from requorum.remote import Remote, Result
 from tests.unit import builders
 

@@ -15,7 +15,7 @@ LONG_WORK = """
 
 @step(35, "Work for long", on="others", when=LOST, parallel=True)
 def test_long(etcd):
-    from requorum import progress
+    from requorum.common import progress
 
     with action("work"), progress.task("Copy the data", etcd.name, 8_000_000_000) as task:
         end = time.monotonic() + 30

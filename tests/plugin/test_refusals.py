@@ -10,19 +10,19 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import Confirmed, PhaseEnded, StepEnded
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
 from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import CONFTEST, Project
 from tests.unit.builders import data, emptied, leaderless, members, name, stopped, unreachable
 
 TYPED = "requorum recover -i inventory.yaml"
 SURVEY = """
-from requorum import invocation, request
-from requorum.engine import locks
-from requorum.engine.comparisons import histories
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.host import Host
-from requorum.platforms.patroni import fixture as patroni
+from requorum.common import invocation, request
+from requorum.hosts.recovery import locks
+from requorum.hosts.survey.comparisons import histories
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.host import Host
+from requorum.hosts.clients.patroni import fixture as patroni
 from requorum.remote import Remote, Result
 from tests.plugin.test_refusals import OUTAGES, TYPED
 from tests.unit.builders import survey

@@ -13,14 +13,14 @@ import pytest
 
 from requorum.api import Problem, action, note, note_each, postcondition, precondition
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
-from requorum.changes import ScriptChange
-from requorum.changes.executor import Executor
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
+from requorum.hosts.changes import ScriptChange
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import load
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
+from requorum.run.executor import Executor
 from tests.plugin.small_project import ORDER, Project
 
 LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) +\d+  (\S+|control node): \S.*")

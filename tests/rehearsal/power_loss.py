@@ -12,10 +12,10 @@ from pathlib import Path
 from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
-from requorum.engine.survey.member_data import predict_keys
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request
+from requorum.hosts.survey.member_data import predict_keys
 from tests.rehearsal.client_load import Load
 from tests.rehearsal.runbook_runs import Done
 from tests.stored_keys import keys_at

@@ -7,8 +7,8 @@ import shutil
 from lab import Lab, binaries, kubernetes
 from lab.shell import Completed
 from lab.spec import Host
-from requorum.platforms.openshift import api
-from requorum.platforms.openshift.config import KUBECONFIG
+from requorum.hosts.clients.openshift import api
+from requorum.hosts.clients.openshift.config import KUBECONFIG
 
 PACKAGE = "openshift-cli=4.20.2"
 CLOSED_PORT = 1

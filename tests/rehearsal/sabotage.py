@@ -21,8 +21,8 @@ import pytest
 
 from lab import Lab, LabError, disks, saved, wait
 from lab.writer import Write
-from requorum.changes import sandbox
 from requorum.etcd.bump import MARGIN
+from requorum.hosts.changes import sandbox
 from requorum.plugin.output.layout import flatten
 from tests.rehearsal import witnesses
 from tests.rehearsal.runbook_runs import (

@@ -41,14 +41,14 @@ from typing import Any
 
 import pytest
 
-from requorum.changes import Change
-from requorum.changes.executor import Executor
-from requorum.engine.backups.fetch import BackgroundFetch
-from requorum.engine.run import Run
+from requorum.hosts.changes import Change
+from requorum.hosts.recovery.backups.fetch import BackgroundFetch
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.state import run_of
 from requorum.remote import client as sending
 from requorum.remote.channel import Marked, SessionLostError
 from requorum.remote.client import Remote
+from requorum.run.executor import Executor
 
 MEET_SECONDS = 120.0
 RUNNING, FINISHED = "while the change ran", "right after the change, its result unread"

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lab import Lab
-from requorum.facts import marker
+from requorum.hosts.facts import marker
 from tests.rehearsal.hazards import put
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from lab import Lab, checksums, masters
 from lab.spec import ON_MASTERS
-from requorum.parsing.urls import HIDDEN
+from requorum.common.parsing.urls import HIDDEN
 from tests.ansible_core import Ansible, assert_left
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import (

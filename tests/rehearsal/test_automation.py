@@ -13,10 +13,10 @@ import pytest
 
 from lab import Lab
 from lab.binaries import unpack_debian
-from requorum.audit.times import parse_time
 from requorum.cli.metrics import GAUGES, render_metrics
-from requorum.engine.survey.cluster_status import ClusterStatus
+from requorum.common.times import parse_time
 from requorum.plugin.fleet.entries import Entry, Findings
+from requorum.run.cluster_status import ClusterStatus
 from tests.plugin.test_automation import document_of, samples
 from tests.rehearsal.runbook_runs import written
 

@@ -12,7 +12,7 @@ import pytest
 from lab import Lab
 from lab.writer import Write
 from requorum.audit.journal.records import BackupVerified, ChangeEnded, CommandRan, Noted, StepBegan
-from requorum.changes.archive import find_fault
+from requorum.hosts.changes.archive import find_fault
 from tests.rehearsal.killed_runs import Point, entries, stopped
 from tests.rehearsal.runbook_runs import (
     PROJECT,

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from requorum.audit.journal.records import CommandRan
-from requorum.changes.backup import KEYS_HASH
+from requorum.hosts.changes.backup import KEYS_HASH
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.killed_runs import entries
 from tests.rehearsal.restores import put

@@ -14,7 +14,7 @@ import yaml
 
 from lab import Lab, images, layouts, machine
 from lab.statefulset import images as bitnami_images
-from requorum.facts.deployment.compose_members import GUIDE
+from requorum.hosts.launchers.facts.compose_members import GUIDE
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import put
 from tests.rehearsal.runbook_runs import PROJECT

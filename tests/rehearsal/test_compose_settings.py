@@ -11,10 +11,10 @@ import pytest
 from lab import Lab, compose, images, layouts
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.containers import compose_state
-from requorum.facts.deployment import compose_settings, config_files
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.discovery_errors import UnreadFileError
+from requorum.hosts.launchers.containers import compose_state
+from requorum.hosts.launchers.facts import compose_settings, config_files
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import back_up

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from lab import Lab, LabError, docker, wait
-from requorum.runtimes.engines import START_ALONE
+from requorum.hosts.launchers.runtimes.engines import START_ALONE
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 from tests.rehearsal.sabotage import sabotaged
 

@@ -10,7 +10,7 @@ import pytest
 from lab import Lab
 from lab.writer import Write
 from requorum.audit.journal.records import BackupVerified
-from requorum.facts.machine.service import FENCE
+from requorum.hosts.launchers.facts.service import FENCE
 from tests.rehearsal.failed_starts import (
     CAUSES,
     EACH_START_KILLED,

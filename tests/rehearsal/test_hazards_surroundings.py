@@ -14,8 +14,8 @@ import pytest
 
 from lab import Lab, pki
 from lab.writer import Write
-from requorum.facts import marker
-from requorum.facts.machine import service
+from requorum.hosts.facts import marker
+from requorum.hosts.launchers.facts import service
 from tests.rehearsal.hazards import (
     LOST,
     assert_preconditions_pass,

@@ -12,7 +12,7 @@ from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
 from requorum.audit.journal.records import CommandRan
-from requorum.facts.machine.service import FENCE
+from requorum.hosts.launchers.facts.service import FENCE
 from tests.rehearsal.hazards import (
     LATER,
     LOST,

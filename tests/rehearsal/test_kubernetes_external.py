@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, api_writer, kubernetes
-from requorum.platforms.kubernetes.facts import API, COMPONENTS
+from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import assert_succeeded, back_up, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_outcome, declared_lost, run

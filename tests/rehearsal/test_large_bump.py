@@ -15,9 +15,9 @@ from lab import Lab, LabError, wait, writer
 from lab.writer import Write
 from requorum.audit.journal.file import Journal
 from requorum.audit.plan_comparison import compare
-from requorum.changes import sandbox
 from requorum.etcd.bump import MARGIN
-from requorum.procedures.bump.early_copy import SMALLEST_BYTES
+from requorum.hosts.changes import sandbox
+from requorum.hosts.procedures.bump.early_copy import SMALLEST_BYTES
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written

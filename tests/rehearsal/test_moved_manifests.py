@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from lab import Lab, masters, pods
-from requorum.facts.deployment.runtime import ASIDE
+from requorum.hosts.launchers.facts.runtime import ASIDE
 from tests.rehearsal.hazards import put
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
 from tests.rehearsal.sabotage import sabotaged

@@ -13,7 +13,7 @@ from lab import Lab, masters, pods, wait
 from lab.parallel import in_parallel
 from lab.spec import ON_MASTERS
 from lab.writer import Write
-from requorum.platforms.openshift.facts import NO_OC
+from requorum.hosts.clients.openshift.facts import NO_OC
 from tests.rehearsal.hazards import edited, put_other_etcd
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from lab import Lab, wait
-from requorum.parsing.location import S3Url
+from requorum.common.parsing.location import S3Url
 from tests.encrypted_backups import new_key
 from tests.rehearsal.restores import assert_refused, assert_restored, assert_succeeded, erase, fill
 from tests.rehearsal.runbook_runs import HANGS, environment, reports_of, run

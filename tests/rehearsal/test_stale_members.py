@@ -13,7 +13,7 @@ from lab.parallel import in_parallel
 from lab.writer import Write
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import HostAwaited
-from requorum.facts.machine.service import FORCE_ENVIRONMENT
+from requorum.hosts.launchers.facts.service import FORCE_ENVIRONMENT
 from tests.rehearsal.hazards import assert_never_forced, firewall, force_without_election, refused, wait_state
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.meetings import pause_at, remove_firewall, run_with_pause

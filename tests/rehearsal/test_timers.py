@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from lab import Lab, wait
-from requorum.backups.format import list_backups
+from requorum.offline.backups.format import list_backups
 from tests.encrypted_backups import new_key
 from tests.installs import PROJECT, build_wheel
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from lab import checksums, writer
-from requorum.backups.stores.s3_client import S3Client
-from requorum.parsing.location import S3Url, parse_location
+from requorum.common.parsing.location import S3Url, parse_location
+from requorum.offline.backups.stores.s3_client import S3Client
 from tests.encrypted_backups import new_key
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.runbook_runs import HANGS, environment, written

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.stores.s3_client import S3Client
-from requorum.parsing.location import S3Url
+from requorum.common.parsing.location import S3Url
+from requorum.offline.backups.stores.s3_client import S3Client
 from tests.unit.procedures.restore.test_source import GOOD, PACKERS, TAKEN, accepted, backup, refused
 
 

@@ -11,17 +11,17 @@ from datetime import timedelta
 
 import pytest
 
-from requorum.backups.catalog import open_backups, open_folder, prune
-from requorum.backups.format import Backup, Manifest, read_backup
-from requorum.backups.plain_copy import copy_from_backup
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.backups.stores import s3
-from requorum.backups.stores.base import StoreError
-from requorum.backups.stores.s3_client import S3Client
-from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
-from requorum.parsing.location import S3Url
-from requorum.procedures.restore.snapshots.search import search_bucket
+from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import S3Url
+from requorum.offline.backups.catalog import open_backups, open_folder, prune
+from requorum.offline.backups.format import Backup, Manifest, read_backup
+from requorum.offline.backups.plain_copy import copy_from_backup
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.backups.stores import s3
+from requorum.offline.backups.stores.base import StoreError
+from requorum.offline.backups.stores.s3_client import S3Client
 from requorum.remote.control_lock import LockedError
+from requorum.run.snapshots.search import search_bucket
 from tests.unit.procedures.backup.test_catalog import codes, inventory
 from tests.unit.procedures.backup.test_procedure import World, world
 
@@ -29,11 +29,11 @@ __all__ = ["world"]
 
 UPLOADER = """
 import sys
-from requorum.backups.catalog import open_backups
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.procedures.restore.snapshots.search import search_bucket
-from requorum.backups.plain_copy import copy_from_backup
-from requorum.parsing.location import parse_location
+from requorum.offline.backups.catalog import open_backups
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.run.snapshots.search import search_bucket
+from requorum.offline.backups.plain_copy import copy_from_backup
+from requorum.common.parsing.location import parse_location
 with open_backups(parse_location(sys.argv[1]), "prod").begin() as new:
     with new.create("a-config.tar.gz") as file:
         file.write(b"a")

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
 
-from requorum.backups.snapshot_file import read_file
 from requorum.etcd.snapshot import Snapshot
-from requorum.procedures.restore.fixture import Findings, compare_members
+from requorum.hosts.procedures.restore.fixture import Findings, compare_members
+from requorum.offline.backups.snapshot_file import read_file
 from requorum.remote import Remote, Result
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 

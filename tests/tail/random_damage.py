@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from requorum import salvage
+from requorum.offline import salvage
 from tests.releases import check_out
 from tests.tail.damage_etcd import VERSIONS, get_etcd
 from tests.tail.damage_judge import Case, Judge, Outcome
@@ -143,7 +143,7 @@ def main() -> int:
     add("--release", metavar="COMMIT", help="judge the Requorum of this commit")
     add("--rerun", nargs="+", type=_absolute, metavar="DIRECTORY", help="judge these kept images again")
     args = parser.parse_args()
-    for module in pkgutil.walk_packages(salvage.__path__, "requorum.salvage."):
+    for module in pkgutil.walk_packages(salvage.__path__, "requorum.offline.salvage."):
         importlib.import_module(module.name)  # The forks that run the commands inherit these.
     with tempfile.TemporaryDirectory(prefix="random-damage-") as work:
         release = check_out(args.release, Path(work)) if args.release else None

@@ -13,9 +13,9 @@ from pathlib import Path
 from lab import binaries
 from requorum.etcd.storage.bolt_pages import newest_meta
 from requorum.etcd.storage.wal.remains import read_remains
-from requorum.salvage.input_files import map_segment
-from requorum.salvage.rescue.plan import plan_rescue
-from requorum.salvage.rescue.result import Database, Rescue
+from requorum.offline.salvage.input_files import map_segment
+from requorum.offline.salvage.rescue.plan import plan_rescue
+from requorum.offline.salvage.rescue.result import Database, Rescue
 from tests.database_damage import KINDS
 from tests.tail import rescue_baseline
 from tests.tail.rescue_member import DATABASE, KnownMember, Served, generate, restore, single_member

@@ -8,18 +8,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO
 
-from requorum.changes import ChangeFailedError
-from requorum.changes.wal import CommitWal, VerifyOnCopy
-from requorum.diagnosis.survivor import candidates
-from requorum.engine.survey.member_data import compute_expected_state, predict_keys, read_data
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.replayed import PendingWrites
-from requorum.facts.host import HostFacts
-from requorum.operations.backup import BackupPaths
-from requorum.operations.etcd import commit_wal
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.changes.wal import CommitWal, VerifyOnCopy
+from requorum.hosts.diagnosis.assessment.survivor import candidates
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.operations.etcd import commit_wal
+from requorum.hosts.survey.member_data import compute_expected_state, predict_keys, read_data
 from requorum.remote import RemoteError
 from requorum.remote.watch import with_watch
 from tests.tail.tail_cluster import Etcd

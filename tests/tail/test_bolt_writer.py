@@ -11,7 +11,7 @@ from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import page_at, scan
 from requorum.etcd.storage.errors import DataError
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 from tests.tail.rescue_member import EVERYTHING, restore, single_member
 from tests.tail.tail_cluster import Etcd, b64
 

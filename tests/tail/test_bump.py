@@ -10,20 +10,20 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.audit.journal.file import Journal
-from requorum.backups.key_store import SnapshotStore
-from requorum.changes.base import ChangeFailedError
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.comparisons import survivor
-from requorum.engine.comparisons.hashes import DatabaseFile, has_hashes_of_copy
-from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
-from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import parse_keys
-from requorum.facts.bump import parse_forced_copy
-from requorum.facts.marker import DatabaseBump
+from requorum.hosts.changes.base import ChangeFailedError
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.bump import parse_forced_copy
+from requorum.hosts.facts.marker import DatabaseBump
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.procedures.bump import changes as bump
+from requorum.hosts.survey.authentication import LoginCheck
+from requorum.hosts.survey.comparisons import survivor
+from requorum.hosts.survey.comparisons.hashes import DatabaseFile, has_hashes_of_copy
+from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
 from requorum.inventory import EtcdAuth
-from requorum.operations.backup import BackupPaths
-from requorum.procedures.bump import changes as bump
+from requorum.offline.backups.key_store import SnapshotStore
 from tests.tail import tail_host
 from tests.tail.members import BUMP, KEYS, FakeRemote, ctl, everything, put
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until

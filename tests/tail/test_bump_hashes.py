@@ -10,12 +10,12 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.audit.journal.file import Journal
-from requorum.backups.key_store import SnapshotStore
-from requorum.engine.comparisons import hashes, survivor
-from requorum.facts.bump import parse_forced_copy
-from requorum.facts.shell import PROBE
-from requorum.operations.backup import BackupPaths
-from requorum.procedures.bump import changes as bump
+from requorum.hosts.facts.bump import parse_forced_copy
+from requorum.hosts.facts.shell import PROBE
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.procedures.bump import changes as bump
+from requorum.hosts.survey.comparisons import hashes, survivor
+from requorum.offline.backups.key_store import SnapshotStore
 from tests.tail.members import compare, ctl, matches, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_bump import FakeHost, copy_revision, stop_and_stage

@@ -15,14 +15,14 @@ from typing import cast
 
 import pytest
 
-from requorum.backups.catalog import prune
-from requorum.backups.comparison import Log, Result, compare
-from requorum.backups.format import Backup, Manifest, SavedFile
-from requorum.backups.landmarks import read_landmarks
-from requorum.backups.last_writes import COUNT, read_last_writes
-from requorum.backups.stores.directory import DirectoryStore
 from requorum.etcd.versions import capabilities
-from requorum.procedures.backup.hosts import get_keys
+from requorum.hosts.procedures.backup.hosts import get_keys
+from requorum.offline.backups.catalog import prune
+from requorum.offline.backups.comparison import Log, Result, compare
+from requorum.offline.backups.format import Backup, Manifest, SavedFile
+from requorum.offline.backups.landmarks import read_landmarks
+from requorum.offline.backups.last_writes import COUNT, read_last_writes
+from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.remote import Remote
 from tests.tail.members import BUMP, FakeRemote, ctl, filled, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until

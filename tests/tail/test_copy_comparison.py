@@ -10,13 +10,13 @@ from typing import cast
 import pytest
 
 from lab import wait
-from requorum.changes.backup import CopyTree
-from requorum.engine.comparisons import hashes as copy_comparison
-from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.versions import capabilities
-from requorum.facts.host import HostFacts
+from requorum.hosts.changes.backup import CopyTree
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.comparisons import hashes as copy_comparison
+from requorum.hosts.survey.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.remote import Remote
 from tests.tail.members import BUMP, FakeRemote, ctl, filled, put, restored, save
 from tests.tail.tail_cluster import Etcd, Member

@@ -6,7 +6,13 @@ import subprocess
 
 import pytest
 
-from requorum.runtimes.data_only.changes import PlaceFence, RemoveFence, StartLauncher, StopLauncher, TryFence
+from requorum.hosts.launchers.runtimes.data_only.changes import (
+    PlaceFence,
+    RemoveFence,
+    StartLauncher,
+    StopLauncher,
+    TryFence,
+)
 from tests.unit.local_shell import LocalShell
 
 

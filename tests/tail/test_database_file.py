@@ -13,16 +13,16 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.database_file import inspect_database
-from requorum.backups.key_store import SnapshotStore
-from requorum.backups.snapshot_file import SnapshotError, read_file
 from requorum.cli import main
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import FREELIST, HEADER, LEAF_ITEM, Bucket, encode_meta, newest_meta
 from requorum.etcd.storage.bolt_reader import scan, walk
 from requorum.etcd.storage.protobuf import encode
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.backups.database_file import inspect_database
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups.snapshot_file import SnapshotError, read_file
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 from tests.tail.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 

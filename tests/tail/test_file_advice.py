@@ -13,8 +13,8 @@ import pytest
 
 from requorum.cli import main
 from requorum.etcd.storage.uncommitted import read_tail
-from requorum.salvage.inputs import open_inputs
-from requorum.salvage.inspection.member import inspect_input
+from requorum.offline.salvage.inputs import open_inputs
+from requorum.offline.salvage.inspection.member import inspect_input
 from tests.tail.members import ctl, put, save
 from tests.tail.tail_cluster import Cluster, Etcd, Member
 

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError, read_file
 from requorum.etcd.storage.bolt_pages import encode_meta, newest_meta
-from requorum.salvage.advice import PathAdvice
-from requorum.salvage.inputs import open_inputs
-from requorum.salvage.inspection.member import Inspection, inspect_input
-from requorum.salvage.local_etcd import find_etcd
+from requorum.offline.backups.snapshot_file import SnapshotError, read_file
+from requorum.offline.salvage.advice import PathAdvice
+from requorum.offline.salvage.inputs import open_inputs
+from requorum.offline.salvage.inspection.member import Inspection, inspect_input
+from requorum.offline.salvage.local_etcd import find_etcd
 from tests.database_damage import damage
 from tests.tail.rescue_member import DATABASE, EVERYTHING, copy_when_committed, single_member
 from tests.tail.tail_cluster import Etcd, b64

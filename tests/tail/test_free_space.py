@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.storage.usage import estimate_usage
-from requorum.facts.state.key_pages import encode_bounds
-from requorum.procedures.quota.changes import Compact, Defragment
-from requorum.procedures.quota.facts import SIZES_COMMAND, parse_sizes
+from requorum.hosts.facts.state.key_pages import encode_bounds
+from requorum.hosts.procedures.quota.changes import Compact, Defragment
+from requorum.hosts.procedures.quota.facts import SIZES_COMMAND, parse_sizes
 from tests.tail.members import FakeRemote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_hash_of_keys import put

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.state import key_pages
-from requorum.facts.state.api import Hash, checksum_command, hash_command, parse_hash
+from requorum.hosts.facts.state import key_pages
+from requorum.hosts.facts.state.api import Hash, checksum_command, hash_command, parse_hash
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
 KEYS = 1500

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.storage.control_plane import TAIL_BYTES
-from requorum.procedures.bump import facts as bump_facts
+from requorum.hosts.procedures.bump import facts as bump_facts
 from tests.tail.members import ctl, put, save
 from tests.tail.tail_cluster import Cluster, Etcd
 from tests.tail.tail_host import LocalHost, facts_of, read

@@ -10,9 +10,9 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from lab import wait
-from requorum.facts.deployment.preamble import variable_of
-from requorum.facts.pki import certificates
-from requorum.facts.shell import CTL
+from requorum.hosts.facts.pki import certificates
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.facts.preamble import variable_of
 from tests.tail.test_running_process import free_ports
 from tests.unit.made_certificates import KEYS, certificate
 

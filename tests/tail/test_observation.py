@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from requorum.etcd.versions import capabilities
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from tests.tail.tail_cluster import until
 from tests.unit.engine.survey.observing import as_flags, look
 

@@ -20,11 +20,11 @@ from typing import Any
 
 import pytest
 
-from requorum.backups.key_store import SnapshotStore
 from requorum.cli import main
 from requorum.etcd.storage.descent import Relation, State, relate
-from requorum.procedures.restore.snapshots.found import describe_found
-from requorum.procedures.restore.snapshots.search import search_control_node
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.run.snapshots.found import describe_found
+from requorum.run.snapshots.search import search_control_node
 from tests.tail.damage_etcd import read_keys
 from tests.tail.members import ctl
 from tests.tail.tail_cluster import Etcd, Member, b64, until

@@ -15,8 +15,6 @@ from typing import Any, cast
 
 import pytest
 
-from requorum.backups.key_store import KeyValue
-from requorum.backups.snapshot_file import SnapshotError, open_store, read_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
@@ -27,10 +25,12 @@ from requorum.etcd.storage.wal import sandbox_log
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import capabilities
-from requorum.procedures.restore.salvage.sandbox import DIRECTORY, HostSandbox
+from requorum.hosts.procedures.restore.salvage.sandbox import DIRECTORY, HostSandbox
+from requorum.offline.backups.key_store import KeyValue
+from requorum.offline.backups.snapshot_file import SnapshotError, open_store, read_file
+from requorum.offline.salvage.advice import RECOVERY
+from requorum.offline.salvage.sandbox import RESULT
 from requorum.remote import Remote
-from requorum.salvage.advice import RECOVERY
-from requorum.salvage.sandbox import RESULT
 from tests.tail.members import BUMP, compare, ctl, matches, put, restored, save
 from tests.tail.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
 from tests.tail.tail_host import LocalHost, facts_of

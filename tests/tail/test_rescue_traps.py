@@ -18,10 +18,10 @@ from requorum.etcd.storage.bolt_reader import leaves, scan
 from requorum.etcd.storage.expected_state import read_keyspace
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.salvage.rescue import outcome
-from requorum.salvage.rescue.bolt_writer import write_database
-from requorum.salvage.rescue.plan import plan_rescue
-from requorum.salvage.rescue.result import Database, Rescue
+from requorum.offline.salvage.rescue import outcome
+from requorum.offline.salvage.rescue.bolt_writer import write_database
+from requorum.offline.salvage.rescue.plan import plan_rescue
+from requorum.offline.salvage.rescue.result import Database, Rescue
 from tests.tail.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member
 from tests.tail.tail_cluster import Client, Etcd, Member, b64, until
 

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError
-from requorum.changes.data_dir import MoveAside, MoveBack
 from requorum.etcd.identity import initial_member_id
-from requorum.facts.restore import STAGING_PREFIX
-from requorum.procedures.restore.changes import (
+from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.hosts.changes.data_dir import MoveAside, MoveBack
+from requorum.hosts.facts.restore import STAGING_PREFIX
+from requorum.hosts.procedures.restore.changes import (
     CommitRestore,
     DisarmStoredAlarms,
     DiscardRestored,

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from requorum import cli
-from requorum.backups.snapshot_file import read_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.timeline import read_timeline
+from requorum.offline.backups.snapshot_file import read_file
+from requorum.offline.salvage.rewind import LEASE_SECONDS, NOT_REWOUND
 from requorum.plugin.output.history import describe_history
-from requorum.salvage.rewind import LEASE_SECONDS, NOT_REWOUND
 from tests.tail.members import ctl, everything, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, b64
 from tests.tail.tail_load import Writer

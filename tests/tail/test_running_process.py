@@ -9,9 +9,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from requorum.facts.machine import running
-from requorum.facts.machine.process import Process
-from requorum.facts.machine.running import RunningEtcd
+from requorum.hosts.facts.machine import running
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.machine.running import RunningEtcd
 from tests.unit import builders
 
 FILE_LIMIT = 200

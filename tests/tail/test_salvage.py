@@ -25,18 +25,18 @@ from requorum.etcd.storage.requests import read_request
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.writer import read_releases, read_snapshot_version
 from requorum.etcd.versions import release_of
-from requorum.salvage.last_resort import list_uncertain
-from requorum.salvage.rescue.result import UncertainKey
+from requorum.offline.salvage.last_resort import list_uncertain
+from requorum.offline.salvage.rescue.result import UncertainKey
 from tests.database_damage import damage
 from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 
 NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.
 AS_NOBODY = f"""import os, sys, encodings.ascii
-import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.procedures.restore.salvage.history
-import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump, requorum.facts.deployment.offline
+import requorum.offline.salvage.rebuild, requorum.offline.salvage.local_etcd, requorum.offline.salvage.output, requorum.hosts.procedures.restore.salvage.history
+import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump, requorum.hosts.launchers.facts.offline
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
-import requorum.salvage.inspection.output, requorum.salvage.inspection.prediction, encodings.unicode_escape
+import requorum.offline.salvage.inspection.output, requorum.offline.salvage.inspection.prediction, encodings.unicode_escape
 from requorum.cli import main
 os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
 sys.exit(main())"""

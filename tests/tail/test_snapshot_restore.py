@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from requorum.backups.snapshot_file import read_file
-from requorum.changes.sandbox_restore import NOT_RESTORED
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities
-from requorum.facts.state import key_pages
-from requorum.procedures.restore.snapshots.trial import trial_script
+from requorum.hosts.changes.sandbox_restore import NOT_RESTORED
+from requorum.hosts.facts.state import key_pages
+from requorum.hosts.procedures.restore.trial import trial_script
+from requorum.offline.backups.snapshot_file import read_file
 from tests.tail.members import BUMP, KEYS, compare, ctl, filled, matches, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd
 

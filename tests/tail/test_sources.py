@@ -16,8 +16,8 @@ import pytest
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.plugin.output.history import describe_history
-from requorum.procedures.restore.snapshots import search
 from requorum.remote import LocalDiskFullError
+from requorum.run.snapshots import search
 from tests.tail.members import BUMP, ctl, everything, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.tail_load import Writer
@@ -161,7 +161,7 @@ def test_the_bucket_is_asked_only_if_writes_would_be_lost(
     shutil.copy(one.snapshot.local_path, tmp_path / "stored.db")
     stored = [found for found in search.search_control_node(tmp_path, "prod") if found.source.endswith("stored.db")]
     answers = [([], "The bucket is unreachable."), (stored, "")]
-    monkeypatch.setattr("requorum.procedures.restore.salvage.hosts.search_bucket", lambda _: answers.pop(0))
+    monkeypatch.setattr("requorum.hosts.procedures.restore.salvage.hosts.search_bucket", lambda _: answers.pop(0))
     (hosts.root / DB).unlink()
     assert (hosts.choose().may_lose, len(answers)) == (False, 2)
     spoil(hosts.root / WAL, MARKS[0])

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 from dataclasses import replace
 
-from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.data_dir import DataDir, Trial
-from requorum.procedures.start.trial import try_copies
+from requorum.hosts.procedures.start.trial import try_copies
+from requorum.hosts.survey.surveyor import Surveyor
 from tests.tail.tail_cluster import Cluster, Etcd, b64
 from tests.tail.tail_host import LocalHost, facts_of
 from tests.unit import builders

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.snapshot_file import open_store, read_file
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.etcd.snapshot import RESCUE
-from requorum.salvage.advice import RECOVERY
-from requorum.salvage.local_etcd import find_etcd
+from requorum.offline.backups.snapshot_file import open_store, read_file
+from requorum.offline.salvage.advice import RECOVERY
+from requorum.offline.salvage.local_etcd import find_etcd
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.snapshot import Ingredients
 from tests.tail.rescue_member import copy_when_committed, single_member

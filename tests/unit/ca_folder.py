@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import authority, pki
-from requorum.facts.pki import ca, certificate_requests
-from requorum.facts.pki.ca import Ca
-from requorum.facts.pki.certificate_requests import CertificateRequests
-from requorum.procedures.certificates.changes import MakeRequest, SignRequest
+from requorum.hosts.facts.pki import ca, certificate_requests
+from requorum.hosts.facts.pki.ca import Ca
+from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.procedures.certificates.changes import MakeRequest, SignRequest
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said
 

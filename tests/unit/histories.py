@@ -17,7 +17,7 @@ from functools import cache
 from itertools import combinations, permutations
 from typing import NamedTuple
 
-from requorum.facts.marker import Marker
+from requorum.hosts.facts.marker import Marker
 from tests.unit.builders import name, node, peer
 
 BASE = 98  # the number of entries before those of the model

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from requorum.etcd.config.manifest import ManifestSource
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 
 HOME = KUBEADM.manifest
 IMAGE = "registry.example.com/etcd:3.5.16-0"

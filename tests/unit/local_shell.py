@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 
 from requorum.etcd.config import env_file
-from requorum.facts.deployment import preamble
+from requorum.hosts.launchers.facts import preamble
 from requorum.remote.channel import Sink
 from requorum.remote.script import exports
 from tests import needs

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 from lab import pods
 from lab.spec import Host
-from requorum.facts.containers import manifest
-from requorum.facts.containers.pod import Pod
-from requorum.facts.deployment.runtime import MANIFEST, RuntimeFacts
-from requorum.facts.machine.service import Unit
-from requorum.runtimes.container import Container
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.launchers.facts.runtime import MANIFEST, RuntimeFacts
+from requorum.hosts.launchers.facts.service import Unit
+from requorum.hosts.launchers.runtimes.container import Container
 from tests.unit.builders import unit, with_advisor
 
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")

@@ -5,10 +5,10 @@ from __future__ import annotations
 import execnet
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.wording import LogAdvice
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.wording import LogAdvice
 from requorum.plugin.scheduling import runner
-from requorum.problems import Evidence, Problem
 
 GIVING_UP = [Decisions(survivor="a"), Decisions(lost=("a",)), Decisions(replace=("a",)), Decisions(accept_loss=True)]
 

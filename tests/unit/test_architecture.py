@@ -66,7 +66,7 @@ def test_the_library_never_asserts() -> None:
 def test_only_the_executor_applies_changes() -> None:
     paths = files("requorum", "runbook", "checks")
     users = [path for path in paths if any(isinstance(one, ast.Attribute) and one.attr == "do" for one in nodes(path))]
-    assert users == [PROJECT / "requorum/changes/executor.py"]
+    assert users == [PROJECT / "requorum/run/executor.py"]
 
 
 def test_steps_and_checks_import_only_the_api() -> None:
@@ -77,7 +77,9 @@ def test_steps_and_checks_import_only_the_api() -> None:
 
 def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> None:
     specific = re.compile(r"openshift|flannel|etcd\.conf\b", re.IGNORECASE)
-    assert [path for path in files("requorum/diagnosis") if specific.search(path.read_text(encoding="utf-8"))] == []
+    assert [
+        path for path in files("requorum/hosts/diagnosis") if specific.search(path.read_text(encoding="utf-8"))
+    ] == []
 
 
 def find_import_cycle(root: Path, paths: list[Path]) -> list[str]:
@@ -128,7 +130,7 @@ def test_the_files_of_the_plugin_have_no_import_cycle() -> None:
 
 
 DETECTION = {
-    f"requorum/facts/{name}.py"
+    f"requorum/hosts/facts/{name}.py"
     for name in (
         "deployment/runtime",
         "machine/service",
@@ -175,7 +177,7 @@ def runtime_questions(source: str) -> list[str]:
         "facts.advisor.name in names",
         "isinstance(facts.advisor, Pod)",
         "isinstance(source, ManifestSource)",
-        "from requorum.runtimes.container import Container",
+        "from requorum.hosts.launchers.runtimes.container import Container",
     ],
 )
 def test_a_question_about_the_runtime_is_recognized(source: str) -> None:
@@ -183,11 +185,12 @@ def test_a_question_about_the_runtime_is_recognized(source: str) -> None:
 
 
 def test_only_detection_and_the_runtimes_ask_which_runtime_a_host_has() -> None:
-    """Other code asks `facts.machine.advisor` how the runtime behaves, so that a new runtime needs no change there."""
+    """Other code asks `HostFacts.advisor` how the runtime behaves, so that a new runtime needs no change there."""
     found = {
         (name, question)
         for path in files("requorum", "runbook", "checks")
-        if (name := str(path.relative_to(PROJECT))) not in DETECTION and not name.startswith("requorum/runtimes/")
+        if (name := str(path.relative_to(PROJECT))) not in DETECTION
+        and not name.startswith("requorum/hosts/launchers/runtimes/")
         for question in runtime_questions(path.read_text(encoding="utf-8"))
     }
     assert sorted(found) == []
@@ -196,7 +199,7 @@ def test_only_detection_and_the_runtimes_ask_which_runtime_a_host_has() -> None:
 def test_only_detection_and_the_runtimes_branch_on_the_runtime_in_the_shell() -> None:
     branch = re.compile(r"\$profile\b|\$kind [!=]+ (service|container|static-pod)")
     found = {str(path.relative_to(PROJECT)) for path in files("requorum") if branch.search(path.read_text("utf-8"))}
-    assert {name for name in found - DETECTION if not name.startswith("requorum/runtimes/")} == set()
+    assert {name for name in found - DETECTION if not name.startswith("requorum/hosts/launchers/runtimes/")} == set()
 
 
 def test_every_imported_distribution_is_declared() -> None:

@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum import __version__, bundle, cli, invocation
+from requorum import __version__, cli
 from requorum.cli import get
 from requorum.cli.commands import COMMANDS, build_parser
-from requorum.request import Request
+from requorum.common import bundle, invocation
+from requorum.common.request import Request
 
 USAGE = 4
 
@@ -98,7 +99,7 @@ def test_get_accepts_values_for_switches(monkeypatch: pytest.MonkeyPatch, line: 
     assert received == [(key, is_prefix)]
 
 
-@pytest.mark.parametrize("module", ["requorum.request", "requorum.cli.verify"])
+@pytest.mark.parametrize("module", ["requorum.common.request", "requorum.cli.verify"])
 def test_ctrl_c_during_an_import_prints_no_traceback(module: str) -> None:
     script = f"""
 import runpy, signal, sys

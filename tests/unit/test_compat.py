@@ -25,7 +25,7 @@ from unittest.mock import patch
 import pytest
 
 from requorum import _compat, api
-from requorum.engine.roles import LocalRole
+from requorum.hosts.recovery.roles import LocalRole
 from requorum.k3s.api import On as OnK3s
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.statefulset.api import On

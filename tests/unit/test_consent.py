@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.consent import Consent, LossKind, flags_for
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.common.consent import Consent, LossKind, flags_for
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import inventory, name
 
@@ -141,14 +141,14 @@ def test_an_inventory_keeps_its_keys_apart_from_the_flags():
 
 
 READERS = {
-    "requorum/consent.py": "It decides.",
+    "requorum/common/consent.py": "It decides.",
     "requorum/inventory/decisions.py": "It merges the flags into the inventory.",
     "requorum/inventory/model.py": "It hands the keys to `Consent`.",
-    "requorum/diagnosis/remembered.py": "It recalls the flags of an interrupted run.",
+    "requorum/hosts/diagnosis/remembered.py": "It recalls the flags of an interrupted run.",
     "requorum/cli/salvage.py": "It takes the flags from the command line.",
-    "requorum/problems.py": "It judges the flags of our own advice.",
-    "requorum/diagnosis/health.py": "It warns about a key that was left in the inventory.",
-    "requorum/diagnosis/wording.py": "It says whether the flag or the key was used.",
+    "requorum/common/problems.py": "It judges the flags of our own advice.",
+    "requorum/hosts/diagnosis/health.py": "It warns about a key that was left in the inventory.",
+    "requorum/hosts/diagnosis/wording.py": "It says whether the flag or the key was used.",
 }
 ACCEPTANCES = {"accept_loss", "accept_failover", "accept_no_auth"}
 

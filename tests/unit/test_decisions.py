@@ -11,30 +11,30 @@ from pathlib import Path
 
 import pytest
 
-from requorum import invocation
 from requorum.api import Verdict, check_verdict
 from requorum.audit.journal.records import Mode, VerdictGiven
-from requorum.decisions import UNDECIDED, Decisions, parse_size
-from requorum.diagnosis.health import inventory_cleanup_notes
-from requorum.diagnosis.remembered import recall_decisions, record_decisions
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.engine.survey.surveyor import ReprovisionedError
-from requorum.facts import marker
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker, RepairWork, Restore, RestoredMember
-from requorum.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.common import invocation
+from requorum.common.decisions import UNDECIDED, Decisions, parse_size
+from requorum.common.problems import Problem
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.health import inventory_cleanup_notes
+from requorum.hosts.diagnosis.remembered import recall_decisions, record_decisions
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker, RepairWork, Restore, RestoredMember
+from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.hosts.plugin.outcome import describe_awaited
+from requorum.hosts.plugin.survey import members_table
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.procedures.repair import Repairable
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
+from requorum.hosts.survey.surveyor import ReprovisionedError
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
-from requorum.plugin.hosts.outcome import describe_awaited
-from requorum.plugin.hosts.survey import members_table
-from requorum.problems import Problem
-from requorum.procedures import inspection
-from requorum.procedures.outlook import look_ahead
-from requorum.procedures.registry import Procedures
-from requorum.procedures.repair import Repairable
 from requorum.remote import Remote
-from requorum.request import Request
+from requorum.run.outlook import look_ahead
 from runbook import test_stale_members
 from tests.unit.builders import (
     data,
@@ -90,7 +90,7 @@ class FakeCluster:
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     monkeypatch.setattr(LoginCheck, "run", lambda check: (False, []))
-    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda remote: pytest.fail("a made-up host was to be contacted"))
     with invocation.remembering(Request(typed=("requorum", "plan", "-i", "prod.yaml"))):
         yield FakeCluster(tmp_path, monkeypatch)

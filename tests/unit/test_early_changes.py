@@ -10,22 +10,22 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import VerdictGiven
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.assessment.means import Shortfall
-from requorum.diagnosis.hazards.deleted_data import processes_to_save
-from requorum.diagnosis.keep_stopped import is_fenceable, stale_member_problems
-from requorum.diagnosis.remembered import recall_decisions
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.earlier_runs import read_earlier_flags
-from requorum.engine.run import Run
-from requorum.etcd.config.observed import RECORD
-from requorum.facts.machine.nearby_data import NearbyData
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.assessment.means import Shortfall
+from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
+from requorum.hosts.diagnosis.keep_stopped import is_fenceable, stale_member_problems
+from requorum.hosts.diagnosis.remembered import recall_decisions
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.machine.nearby_data import NearbyData
+from requorum.hosts.launchers.facts.observed import RECORD
+from requorum.hosts.operations.etcd import put_back
+from requorum.hosts.plugin.early_changes import find_sources, find_unfenced
+from requorum.hosts.procedures.histories import HistoryRepair
+from requorum.hosts.recovery.run import Run
 from requorum.inventory.decisions import DecisionError, with_decisions
-from requorum.operations.etcd import put_back
-from requorum.plugin.early_changes import find_sources, find_unfenced
-from requorum.problems import Problem
-from requorum.procedures.histories import HistoryRepair
+from requorum.run.earlier_runs import read_earlier_flags
 from tests.unit.builders import (
     conf,
     data,

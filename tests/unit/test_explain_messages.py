@@ -15,9 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum import bundle, cli
-from requorum.diagnosis.messages.scan import scan
-from requorum.diagnosis.messages.situations import SITUATIONS, Situation
+from requorum import cli
+from requorum.common import bundle
+from requorum.offline.logs.scan import scan
+from requorum.offline.logs.situations import SITUATIONS, Situation
 
 SAMPLES = r"""
 files-deleted {"level":"fatal","msg":"failed to purge wal file","error":"open d/member/wal: no such file or directory"}

@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.api import EtcdMember, Restoration
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.engine.fixtures.baseline import HostBaseline
-from requorum.facts.restore import STAGING_PREFIX
-from requorum.platforms.kubernetes.facts import API
+from requorum.hosts.clients.kubernetes.facts import API
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.facts.restore import STAGING_PREFIX
+from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.plugin.steps import waiting
 from runbook import (
     test_abort,

@@ -8,19 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from requorum import invocation
-from requorum.engine.survey import surveyor as surveying
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.questions import Questions, collect_questions
-from requorum.engine.survey.surveyor import Attempt, Surveyor
-from requorum.facts.deployment.discovery_errors import UnknownSettings, unknown_launcher, unreadable_file
-from requorum.facts.without_member import EmptiedHost
-from requorum.init.questions import as_refusal
+from requorum.cli.init.questions import as_refusal
+from requorum.common import invocation
+from requorum.common.request import Request
+from requorum.hosts.facts.without_member import EmptiedHost
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.launchers.discovery.questions import Questions, collect_questions
+from requorum.hosts.launchers.facts.discovery_errors import UnknownSettings, unknown_launcher, unreadable_file
+from requorum.hosts.survey import surveyor as surveying
+from requorum.hosts.survey.surveyor import Attempt, Surveyor
 from requorum.inventory import InventoryError, load
 from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
 from requorum.plugin.output.layout import flowed, labelled
-from requorum.request import Request
 from tests.unit.builders import leaderless
 
 PATH = Path("prod.yaml")

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.format import parse_manifest
-from requorum.backups.landmarks import read_landmarks
+from requorum.offline.backups.format import parse_manifest
+from requorum.offline.backups.landmarks import read_landmarks
 from tests.releases import EIGHTH, RELEASES, check_out
 from tests.unit.facts.samples import Sample
 from tests.unit.test_released_annotations import assert_keeps

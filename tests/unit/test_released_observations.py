@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from requorum.api import paths
-from requorum.etcd.config import observed
+from requorum.hosts.launchers.facts import observed
 from tests.releases import RELEASES, SEVENTH, check_out
 from tests.unit.test_released_annotations import assert_keeps
 

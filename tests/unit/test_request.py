@@ -6,9 +6,9 @@ from dataclasses import fields, replace
 import pytest
 
 from requorum.cli.commands import build_parser
-from requorum.decisions import Decisions
-from requorum.options import DECISIONS, MODE_FLAGS, OPTIONS
-from requorum.request import COMMAND, UNDELETE_OPTIONS, Request, UndeleteRequest
+from requorum.common.decisions import Decisions
+from requorum.common.options import DECISIONS, MODE_FLAGS, OPTIONS
+from requorum.common.request import COMMAND, UNDELETE_OPTIONS, Request, UndeleteRequest
 
 
 def test_every_option_has_a_place_in_the_request() -> None:

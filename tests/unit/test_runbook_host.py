@@ -14,10 +14,10 @@ from typing import Any, get_type_hints
 import pytest
 
 from requorum.api import EtcdMember, Host, Role, Roles, paths, role, step
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.roles import CONTROL_NODE
-from requorum.engine.run import Run
-from requorum.facts.host import MissingFactError
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
 from requorum.plugin.steps.assertions import ProblemsFoundError

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.run import Run
+from requorum.hosts.procedures.decision import give_verdict
+from requorum.hosts.procedures.manual_force import ManualForceRepair
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.definition import ATTRIBUTE
-from requorum.procedures.decision import give_verdict
-from requorum.procedures.manual_force import ManualForceRepair
 from runbook import test_manual_attempts as steps
 from runbook import test_stopped_members
 from tests.unit.builders import emptied, healthy, inventory, members, names, stopped, survey

@@ -12,26 +12,26 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import HostSurveyed
-from requorum.audit.text import visible
-from requorum.changes.base import ChangeFailedError
-from requorum.changes.executor import RunCommand
-from requorum.changes.files import EditFile, WriteFile
+from requorum.common.parsing.env_file import Dialect, variables
+from requorum.common.parsing.file_secrets import redact_env_file
+from requorum.common.parsing.unit_file import directives
+from requorum.common.text import visible
 from requorum.etcd.config import env_file
-from requorum.facts.containers import manifest
-from requorum.facts.deployment import config_files
-from requorum.facts.machine import process, service
-from requorum.parsing.env_file import Dialect, variables
-from requorum.parsing.file_secrets import redact_env_file
-from requorum.parsing.unit_file import directives
-from requorum.platforms.ansible import ini
-from requorum.platforms.ansible.changes import EditLocalFile
-from requorum.platforms.flannel import facts as flannel
-from requorum.platforms.openshift import api, config
-from requorum.platforms.openshift import facts as openshift
+from requorum.hosts.changes.base import ChangeFailedError
+from requorum.hosts.changes.files import EditFile, WriteFile
+from requorum.hosts.clients.ansible import ini
+from requorum.hosts.clients.ansible.changes import EditLocalFile
+from requorum.hosts.clients.flannel import facts as flannel
+from requorum.hosts.clients.openshift import api, config
+from requorum.hosts.clients.openshift import facts as openshift
+from requorum.hosts.facts.machine import process
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.facts import config_files, service
 from requorum.plugin.steps.assertions import assertion_message, describe_mismatch
 from requorum.remote import CommandEnded, LocalRunner, harmless, redact
 from requorum.remote.recording import recorded_errors, recorded_output
 from requorum.remote.testinfra import TestinfraHost
+from requorum.run.executor import RunCommand
 from tests.planted import leaks
 from tests.unit.builders import parse_conf, parse_sourced
 from tests.unit.facts.fake_systemd_host import printed_files

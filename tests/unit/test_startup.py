@@ -14,11 +14,12 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum import api, imports
+from requorum import api
+from requorum.common import imports
+from requorum.hosts.launchers.runtimes.base import Runtime
+from requorum.hosts.launchers.runtimes.registry import RUNTIMES
 from requorum.k3s import api as k3s_api
 from requorum.plugin import fixtures
-from requorum.runtimes.base import Runtime
-from requorum.runtimes.registry import RUNTIMES
 from requorum.statefulset import api as statefulset_api
 
 PROJECT = Path(__file__).parents[2]
@@ -28,14 +29,14 @@ import runpy, sys
 from pathlib import Path
 
 import conftest
-from requorum.engine.run import Run
-from requorum.platforms.registry import platforms_for
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.clients.registry import platforms_for
 from requorum.plugin import activation, fixtures
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.scheduling.selection import targets
 from requorum.plugin.steps.definition import ATTRIBUTE
-from requorum.procedures import decision, inspection
-from requorum.procedures.registry import Procedures
+from requorum.hosts.procedures import decision, inspection
+from requorum.hosts.procedures.registry import Procedures
 from tests.unit.builders import emptied, inventory, leaderless, survey
 
 run = Run("recovery", inventory(), Path(sys.argv[1]), "r1", "ada@desk", 1, (), platforms=platforms_for(inventory()))
@@ -85,7 +86,7 @@ def test_a_plain_recovery_imports_no_subject_that_it_does_not_need(tmp_path: Pat
     command = [sys.executable, "-c", PLAIN_RECOVERY, str(tmp_path)]
     imported = subprocess.run(command, cwd=PROJECT, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
     unneeded = [import_module(f"requorum.{name}").__name__ for name in UNNEEDED]  # a renamed module must not pass
-    assert "requorum.runtimes.systemd" in imported
+    assert "requorum.hosts.launchers.runtimes.systemd" in imported
     assert [name for name in (*unneeded, "jinja2") if name in imported] == []
     assert [name for name in imported if "statefulset" in name] == []
 
@@ -96,7 +97,7 @@ def test_every_import_within_a_function_resolves() -> None:
     functions = (node for source in sources for node in ast.walk(source) if isinstance(node, ast.FunctionDef))
     late = [node for function in functions for node in ast.walk(function) if isinstance(node, ast.ImportFrom)]
     names = {f"{node.module}.{one.name}" for node in late for one in node.names if node.module.startswith("requorum")}
-    assert "requorum.platforms.openshift.fixture.Masters" in names
+    assert "requorum.hosts.clients.openshift.fixture.Masters" in names
     for name in names:
         resolve_name(name)
 

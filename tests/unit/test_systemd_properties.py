@@ -97,12 +97,12 @@ def test_every_command_works_with_systemd_219():
             parts = path.relative_to(PROJECT).with_suffix("").parts
             names = vars(import_module(".".join(parts))) if parts[0] == "requorum" else None
             found["/".join(parts)] = unhandled(source, names)
-    assert "requorum/facts/machine/service" in found
+    assert "requorum/hosts/launchers/facts/service" in found
     assert {path: names for path, names in found.items() if names} == {}
 
 
 def test_the_release_that_failed_on_rhel_7_is_rejected(tmp_path):
-    path = "requorum/facts/machine/service.py"
+    path = "requorum/hosts/launchers/facts/service.py"
     assert unhandled((check_out(FOURTH, tmp_path, path) / path).read_text(encoding="utf-8")) == {"BindPaths"}
 
 

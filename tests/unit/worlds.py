@@ -9,8 +9,8 @@ from itertools import product
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.api import Api, Member, MemberList, Status
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
 from requorum.inventory import Inventory
 from tests.unit.builders import (
     CRASHED,

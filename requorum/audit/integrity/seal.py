@@ -11,12 +11,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from requorum import progress
 from requorum.audit.decoding import decode
 from requorum.audit.integrity.sign import Signer
 from requorum.audit.journal.file import SEAL, START, Journal
 from requorum.audit.journal.records import BackupVerified, Run
-from requorum.parsing.backup_names import SUMS
+from requorum.common import progress
+from requorum.common.parsing.backup_names import SUMS
 
 JOURNAL, REPORT, SUMMARY, ALLURE = "journal.jsonl", "report.html", "summary.json", "allure-results"
 ALLURE_PAGE, SIGNATURE = "allure.html", f"{SEAL}.sig"

@@ -24,8 +24,8 @@ from requorum.audit.journal.records import (
     KeysDiscarded,
     Run,
 )
-from requorum.audit.times import parse_time
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.times import parse_time
 
 _READ_LIMIT = 256 << 20
 _HASH = re.compile(rb"\b[0-9a-f]{64}\b")

@@ -9,7 +9,7 @@ from pathlib import Path
 from requorum.audit.integrity.seal import DIRECTORY, JOURNAL, SUMMARY
 from requorum.audit.integrity.verify import Finding, Status, Verification
 from requorum.audit.journal.file import SEAL
-from requorum.audit.text import visible
+from requorum.common.text import visible
 
 _HEADLINES = {
     Status.INTACT: "Every sealed file is as {directory}/seal.json records it.",

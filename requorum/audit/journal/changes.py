@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, Record
 from requorum.audit.journal.titles import Titles
-from requorum.audit.text import title_of
+from requorum.common.text import title_of
 
 
 @dataclass(frozen=True, slots=True)

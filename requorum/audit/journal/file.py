@@ -29,8 +29,8 @@ from requorum.audit.journal.records import (
     Record,
     StepEnded,
 )
-from requorum.audit.times import journal_time
-from requorum.parsing.urls import without_credentials
+from requorum.common.parsing.urls import without_credentials
+from requorum.common.times import journal_time
 
 SYNCED = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
 """Records that are synced to disk, with all earlier ones, before `add` returns. Others are written back later."""

@@ -22,7 +22,7 @@ from requorum.audit.journal.records import (
     Record,
     VerdictGiven,
 )
-from requorum.audit.text import diff_path
+from requorum.common.text import diff_path
 
 WRITABLE = "writes are possible again"
 TAKEN_BACK = "the way back was taken: "

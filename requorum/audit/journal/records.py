@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Literal, get_args
 
-from requorum.rescued import Rescued
+from requorum.common.rescued import Rescued
 
 Phase = Literal["precondition", "action", "postcondition"]
 StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]

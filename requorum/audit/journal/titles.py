@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from requorum.audit.text import diff_path, first_line, title_of, visible
+from requorum.common.text import diff_path, first_line, title_of, visible
 
 FORCED_START = "Start etcd with --force-new-cluster"
 START_ON_COPY = "Start etcd on the copy that was forced with --force-new-cluster"

@@ -14,8 +14,8 @@ from requorum.audit.report.conclusion import Conclusion, conclude
 from requorum.audit.report.loss import assess_loss
 from requorum.audit.report.model import NoteReport, Report
 from requorum.audit.report.recovery import RESTORE, Recovery, found_quorum, recovery_of
-from requorum.audit.text import first_line, plural
-from requorum.audit.times import between, whole_seconds
+from requorum.common.text import first_line, plural
+from requorum.common.times import between, whole_seconds
 
 
 @dataclass(frozen=True, slots=True)

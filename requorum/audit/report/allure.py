@@ -42,8 +42,8 @@ from requorum.audit.report.model import (
     WaitReport,
 )
 from requorum.audit.report.terms import describe_host
-from requorum.audit.text import command_title, plural, visible
-from requorum.audit.times import clock, duration, milliseconds
+from requorum.common.text import command_title, plural, visible
+from requorum.common.times import clock, duration, milliseconds
 
 _NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
 """An arbitrary, fixed UUID from which the result IDs are derived."""

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from requorum.audit.integrity.seal import ALLURE
-from requorum.bundle import cache_directory
+from requorum.common.bundle import cache_directory
 
 PINNED = Path(__file__).parent / "allure_cli"
 """The directory with package.json and its lock file."""

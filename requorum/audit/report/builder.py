@@ -27,7 +27,7 @@ from requorum.audit.report.model import (
     Timed,
     WaitReport,
 )
-from requorum.audit.times import between
+from requorum.common.times import between
 
 GAP_SECONDS = 60.0
 """A period without a record is reported if it is longer than this."""

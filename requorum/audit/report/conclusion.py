@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from requorum import invocation
 from requorum.audit.journal.changes import ChangeReport
 from requorum.audit.journal.records import ABORT_TOO_LATE, Ended, Run
 from requorum.audit.report.model import Effect, Report, StepReport
-from requorum.audit.text import plural
+from requorum.common import invocation
+from requorum.common.text import plural
 
 INTERRUPTED = "interrupted"
 """The outcome class of a run that was cut short, whether or not it recorded its end."""

@@ -13,7 +13,6 @@ from itertools import groupby
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 
-from requorum.audit import text, times
 from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.report.account import account_of
 from requorum.audit.report.conclusion import rerun_command
@@ -30,6 +29,7 @@ from requorum.audit.report.model import (
 from requorum.audit.report.overview import absence, key_facts
 from requorum.audit.report.terms import describe_host
 from requorum.audit.report.timeline import timeline_of
+from requorum.common import text, times
 
 _CODE = re.compile(r"(?<=^  )(.+)|(?<!`)`([^`\n]+)`(?!`)", re.MULTILINE)
 """An indented line, which is a command and keeps any backticks, or a phrase in backticks."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from requorum.audit.journal.legacy import states_no_loss, states_unread_writes
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
-from requorum.audit.text import plural
+from requorum.common.text import plural
 
 _LABEL = "Data loss"
 

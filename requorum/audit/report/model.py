@@ -27,7 +27,7 @@ from requorum.audit.journal.records import (
 )
 from requorum.audit.plan_comparison import Comparison
 from requorum.audit.report.terms import REBUILD, RECOVERY, REPAIR, REPLAY, RESTORE, Terms
-from requorum.audit.times import between
+from requorum.common.times import between
 
 Recorded = TypeVar("Recorded")
 Outcome = StepOutcome | Literal["not reached"]

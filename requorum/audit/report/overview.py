@@ -9,8 +9,8 @@ from typing import Literal
 from requorum.audit.journal.records import RunOutline
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import Recovery
-from requorum.audit.text import plural
-from requorum.audit.times import age, between, clock, date_and_clock, duration, whole_seconds
+from requorum.common.text import plural
+from requorum.common.times import age, between, clock, date_and_clock, duration, whole_seconds
 
 
 @dataclass(frozen=True, slots=True)

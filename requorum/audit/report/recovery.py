@@ -9,7 +9,7 @@ from typing import Literal
 from requorum.audit.journal.records import NoReturn, RunOutline
 from requorum.audit.report.model import Report
 from requorum.audit.report.outline import outline_of
-from requorum.audit.times import between
+from requorum.common.times import between
 
 RESTORE = "restore"
 

@@ -18,7 +18,7 @@ from requorum.audit.report.model import Report
 from requorum.audit.report.outline import MEANINGS, function_of
 from requorum.audit.report.recovery import Recovery, found_quorum
 from requorum.audit.report.terms import describe_host
-from requorum.audit.times import duration, parse_time
+from requorum.common.times import duration, parse_time
 
 IDLE_SECONDS = 90.0
 """A longer period without activity is cut."""

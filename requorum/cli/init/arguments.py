@@ -69,8 +69,8 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.init.command import Request, default_cluster, init
-    from requorum.init.errors import InitError, MemberListError
+    from requorum.cli.init.command import Request, default_cluster, init
+    from requorum.inventory.init_errors import InitError, MemberListError
     from requorum.plugin.output.layout import wrap
 
     for name in _FOR_STATEFULSETS if args.statefulset is None else _FOR_HOSTS:

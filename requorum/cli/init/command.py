@@ -9,21 +9,21 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum import invocation
-from requorum.init import output
-from requorum.init.draft import Draft, DraftHost, is_unprivileged, template
-from requorum.init.errors import InitError
-from requorum.init.from_ansible import draft_from_ansible
-from requorum.init.from_host import draft_from_host
-from requorum.init.launching import LaunchOptions, parse_launch_options
-from requorum.init.probe import Probe, apply_probes, probe_all
-from requorum.init.render import describe, render
-from requorum.init.target import parse_target
+from requorum.cli.init.draft import Draft, DraftHost, is_unprivileged, template
+from requorum.cli.init.from_ansible import draft_from_ansible
+from requorum.cli.init.from_host import draft_from_host
+from requorum.cli.init.launching import LaunchOptions, parse_launch_options
+from requorum.cli.init.probe import Probe, apply_probes, probe_all
+from requorum.cli.init.render import describe, render
+from requorum.cli.init.target import parse_target
+from requorum.common import invocation
+from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.inventory import InventoryProblem, Ssh
+from requorum.inventory import new_file as output
 from requorum.inventory.address import name_fault
+from requorum.inventory.init_errors import InitError
 from requorum.inventory.schema import service_name
 from requorum.inventory.ssh_config import current_user
-from requorum.platforms.ansible.inventory import GROUP
 from requorum.remote import SudoRefusedError, credentials
 
 _GENERIC_NAMES = ("", "requorum", "inventory", "hosts", "host")

@@ -9,13 +9,13 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from requorum.init.ansible.login import Translator, is_true, read_defaults
-from requorum.init.ansible.source import Resolver, Source, load_source
-from requorum.init.draft import Draft, DraftHost
-from requorum.init.errors import InitError
+from requorum.cli.init.ansible.login import Translator, is_true, read_defaults
+from requorum.cli.init.ansible.source import Resolver, Source, load_source
+from requorum.cli.init.draft import Draft, DraftHost
+from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.inventory import MAX_HOSTS, Ssh
 from requorum.inventory.address import canonical_address
-from requorum.platforms.ansible.inventory import GROUP
+from requorum.inventory.init_errors import InitError
 
 _BASTION = "bastion"
 """kubespray looks for a host of this name. Its examples put that host in a group of the same name."""

@@ -10,27 +10,27 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.lineage import own_id
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.questions import Questions
-from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
-from requorum.facts.deployment.offline import advise_talos
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import urls_of
-from requorum.facts.pki.certificates import is_address
-from requorum.init.draft import Draft, DraftHost
-from requorum.init.errors import MemberListError
-from requorum.init.launching import LaunchOptions
-from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
-from requorum.init.questions import as_refusal, survey_questions
+from requorum.cli.init.draft import Draft, DraftHost
+from requorum.cli.init.launching import LaunchOptions
+from requorum.cli.init.probe import PROBE_SECONDS, Probe, probe, probe_all
+from requorum.cli.init.questions import as_refusal, survey_questions
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.hosts.diagnosis.lineage import own_id
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import urls_of
+from requorum.hosts.facts.pki.certificates import is_address
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.launchers.discovery.questions import Questions
+from requorum.hosts.launchers.facts.offline import advise_talos
+from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.inventory import Backup
 from requorum.inventory.address import address_fault, canonical_address, name_fault
+from requorum.inventory.init_errors import MemberListError
 from requorum.inventory.ssh_config import current_user
 from requorum.inventory.this_machine import is_this_machine
 from requorum.k3s.facts import name_node, read_server
 from requorum.k3s.init import find_program, list_members
 from requorum.k3s.settings import SettingsError
-from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.remote import Remote, RemoteError, UnreachableError
 from requorum.remote.prepare import prepare_logins
 from requorum.remote.sudo import uses_sudo

@@ -6,8 +6,8 @@ import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum.init.draft import Draft
-from requorum.init.errors import InitError
+from requorum.cli.init.draft import Draft
+from requorum.inventory.init_errors import InitError
 from requorum.inventory.launching import flag_of
 from requorum.inventory.model import Launching
 

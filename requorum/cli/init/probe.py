@@ -8,8 +8,8 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from shlex import quote
 
-from requorum.facts.deployment.runtime import MASTER_CONFIG
-from requorum.init.draft import Draft, DraftHost
+from requorum.cli.init.draft import Draft, DraftHost
+from requorum.hosts.launchers.facts.runtime import MASTER_CONFIG
 from requorum.remote import LoginRefusedError, Remote, RemoteError
 from requorum.remote.prepare import prepare_logins
 

@@ -6,14 +6,14 @@ import shlex
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
 
-from requorum import invocation
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.questions import Questions, collect_questions
-from requorum.engine.survey.surveyor import Surveyor
-from requorum.init.draft import Draft
-from requorum.init.errors import MemberListError
-from requorum.init.probe import Probe
+from requorum.cli.init.draft import Draft
+from requorum.cli.init.probe import Probe
+from requorum.common import invocation
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.launchers.discovery.questions import Questions, collect_questions
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Backup
+from requorum.inventory.init_errors import MemberListError
 from requorum.inventory.launching import START_COMMAND
 from requorum.inventory.model import Launching
 from requorum.remote import Remote

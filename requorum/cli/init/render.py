@@ -9,10 +9,10 @@ from pathlib import Path
 
 import yaml
 
-from requorum.init.draft import Draft, DraftHost
-from requorum.init.probe import Probe
+from requorum.cli.init.draft import Draft, DraftHost
+from requorum.cli.init.probe import Probe
+from requorum.common.parsing.utf8 import printable
 from requorum.inventory.model import Launching
-from requorum.parsing.utf8 import printable
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 from requorum.remote.sudo import uses_sudo
 

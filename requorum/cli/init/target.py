@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.init.errors import InitError
 from requorum.inventory.address import address_fault
+from requorum.inventory.init_errors import InitError
 from requorum.inventory.problem import quoted
 
 _FORM = "Write [USER@]HOST[:PORT], such as ops@etcd-0.example.com, 192.0.2.10:2222 or [2001:db8::10]:2222."

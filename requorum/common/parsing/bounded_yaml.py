@@ -12,8 +12,8 @@ from typing import Any
 
 import yaml
 
-from requorum.parsing.urls import HIDDEN
-from requorum.parsing.words import line_at
+from requorum.common.parsing.urls import HIDDEN
+from requorum.common.parsing.words import line_at
 
 NO_YAML = (yaml.MarkedYAMLError, yaml.reader.ReaderError)
 """The exceptions that PyYAML raises for invalid YAML."""

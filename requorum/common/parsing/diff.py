@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from difflib import SequenceMatcher
 
-from requorum.parsing.urls import HIDDEN
+from requorum.common.parsing.urls import HIDDEN
 
 
 def unified_hunks(old: str, new: str, redact: Callable[[str], str]) -> list[str]:

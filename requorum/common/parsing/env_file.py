@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import lru_cache
 
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.secrets import redact_assignment
-from requorum.parsing.shell_words import ShellCommand, ShellSyntaxError, commands, read_word
-from requorum.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.secrets import redact_assignment
+from requorum.common.parsing.shell_words import ShellCommand, ShellSyntaxError, commands, read_word
+from requorum.common.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _SHELL_NAME = re.compile(rf"({NAME.pattern})=")

@@ -1,7 +1,7 @@
 """The phrases of etcd's messages that both the diagnosis and `requorum explain` look for.
 
 A phrase is literal text, in which `%d` stands for a number. The diagnosis acts on these, so each must be specific.
-Phrases that only `explain` needs are in `diagnosis.messages.situations`.
+Phrases that only `explain` needs are in `offline.logs.situations`.
 """
 
 from __future__ import annotations

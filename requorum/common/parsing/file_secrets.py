@@ -11,11 +11,11 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import groupby
 
-from requorum.parsing import env_file, shell_words, unit_file
-from requorum.parsing.secrets import HARMLESS_SETTINGS, HARMLESS_VARIABLES, MEMBER_LIST, redact_value
-from requorum.parsing.urls import HIDDEN
-from requorum.parsing.words import Word, common_length
-from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
+from requorum.common.parsing import env_file, shell_words, unit_file
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS, HARMLESS_VARIABLES, MEMBER_LIST, redact_value
+from requorum.common.parsing.urls import HIDDEN
+from requorum.common.parsing.words import Word, common_length
+from requorum.common.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
 
 Marks = dict[int, bool]
 """For an offset in a text: True if the character may be shown, False if it may be a secret. Others are not shown either."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import yaml
 from yaml.constructor import SafeConstructor
 
-from requorum.parsing.bounded_yaml import NO_YAML, compose_config, locate_error
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.yaml_nodes import child, items, line_of, named_values
+from requorum.common.parsing.bounded_yaml import NO_YAML, compose_config, locate_error
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.yaml_nodes import child, items, line_of, named_values
 
 
 class ManifestError(FileContentError):

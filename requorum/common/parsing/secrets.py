@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import shlex
 
-from requorum.parsing.urls import HIDDEN, without_credentials
+from requorum.common.parsing.urls import HIDDEN, without_credentials
 
 _INI_SECTION = re.compile(r"\s*\[[^:\]\s]+(:\w+)?\]")
 _INI_HOST = re.compile(r"\s*[\w.:\[\]-]+(?!\S)")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
 
 _OTHER_SETTINGS = re.compile(
     r"(peer-)?(client-)?(cert|key|crl)-file|(initial-cluster|auth)-token(-ttl)?|listen-client-http-urls|cors|max-learners"

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.words import Word, WordBuilder, line_at
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.words import Word, WordBuilder, line_at
 
 _BLANKS = re.compile(r"(?:[ \t]|\\\n)*(?:#[^\n]*)?")
 _OPERATOR = re.compile(r"&&|\|\||;;|[\n;&|()]|[<>][<>&|]*")

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.words import Word, WordBuilder, line_at
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.words import Word, WordBuilder, line_at
 
 _BLANKS = " \t\r\n"
 _LINE = re.compile(r"([^\r\n]*)(?:\r\n|\n\r|\r|\n|\Z)")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 
-from requorum.parsing.errors import FileContentError
+from requorum.common.parsing.errors import FileContentError
 
 _REPLACEMENT = "\ufffd"
 """The character that replaces a byte that is not UTF-8."""

@@ -8,9 +8,15 @@ from functools import lru_cache
 
 import yaml
 
-from requorum.parsing.bounded_yaml import without_tabs
-from requorum.parsing.secrets import HARMLESS_SETTINGS, HARMLESS_VARIABLES, MEMBER_LIST, redact_arguments, redact_value
-from requorum.parsing.urls import HIDDEN
+from requorum.common.parsing.bounded_yaml import without_tabs
+from requorum.common.parsing.secrets import (
+    HARMLESS_SETTINGS,
+    HARMLESS_VARIABLES,
+    MEMBER_LIST,
+    redact_arguments,
+    redact_value,
+)
+from requorum.common.parsing.urls import HIDDEN
 
 _ENDPOINT_LISTS = (("etcdClientInfo", "urls"), ("apiServerArguments", "etcd-servers"))
 """The last keys of the paths whose values are recorded."""

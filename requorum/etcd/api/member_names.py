@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from requorum.facts.state.api import Member
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.facts.state.api import Member
 
 
 def check_unique_names(members: Iterable[Member]) -> list[Problem]:

@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from requorum.common.parsing.env_file import Dialect, EnvFileError, variables
 from requorum.etcd.config.model import ConfigError, MissingFileError, Port, Volume
 from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, given, line_of, of_word, origin, plain
-from requorum.parsing.env_file import Dialect, EnvFileError, variables
 
 ETCD_PROGRAM = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 

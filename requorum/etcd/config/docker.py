@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
+from requorum.common.parsing.env_file import Dialect
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
 from requorum.etcd.config.env_file import unquoted
 from requorum.etcd.config.model import Port, Volume, parse_hosts
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
-from requorum.parsing.env_file import Dialect
 
 STORAGE_CONF = "/etc/containers/storage.conf"
 """May move Podman's named volumes."""

@@ -9,7 +9,7 @@ from itertools import combinations
 
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import ConfigError, EtcdConfig
-from requorum.etcd.config.observed import launcher_of
+from requorum.hosts.launchers.facts.observed import launcher_of
 
 EDITED_SETTINGS = ("initial-cluster", "initial-cluster-state")
 """The settings that a recovery may change, in the order in which it adds them to a file."""

@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from requorum.common.parsing import env_file
+from requorum.common.parsing.env_file import Dialect, EnvFileError
 from requorum.etcd.config.model import (
     ConfigError,
     ConfigSource,
@@ -17,8 +19,6 @@ from requorum.etcd.config.model import (
     setting_of,
     variable_of,
 )
-from requorum.parsing import env_file
-from requorum.parsing.env_file import Dialect, EnvFileError
 
 PATH = "/etc/etcd/etcd.conf"
 """Where RHEL's package and OpenShift keep the file."""

@@ -14,6 +14,12 @@ from functools import lru_cache
 
 import yaml
 
+from requorum.common.parsing import pod_manifest
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.parsing.pod_manifest import ManifestError
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
+from requorum.common.parsing.words import newline_of
+from requorum.common.parsing.yaml_nodes import child, is_plain_string, items, line_of
 from requorum.etcd.config.command import ETCD_PROGRAM
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.model import (
@@ -33,12 +39,6 @@ from requorum.etcd.config.model import (
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import FLAG, expand_in_pod
 from requorum.etcd.versions import capabilities
-from requorum.parsing import pod_manifest
-from requorum.parsing.env_file import Dialect
-from requorum.parsing.pod_manifest import ManifestError
-from requorum.parsing.secrets import HARMLESS_SETTINGS
-from requorum.parsing.words import newline_of
-from requorum.parsing.yaml_nodes import child, is_plain_string, items, line_of
 
 FORCE_ITEM = "- --force-new-cluster"
 """The list item that follows `FORCE_MARK` while Requorum forces etcd."""

@@ -15,13 +15,13 @@ from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 from urllib.parse import urlsplit
 
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.secrets import redact_value
+from requorum.common.parsing.urls import host_of
+from requorum.common.parsing.words import PLAIN
 from requorum.etcd.config import values
 from requorum.etcd.config.values import LOCAL_CLIENT_URL, LOCAL_PEER_URL, split_urls
-from requorum.parsing.env_file import Dialect
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.secrets import redact_value
-from requorum.parsing.urls import host_of
-from requorum.parsing.words import PLAIN
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380

@@ -10,12 +10,12 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+from requorum.common.parsing import unit_file
+from requorum.common.parsing.unit_file import Directive
+from requorum.common.parsing.words import Word
 from requorum.etcd.config.command import Files
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import Traced, given, plain
-from requorum.parsing import unit_file
-from requorum.parsing.unit_file import Directive
-from requorum.parsing.words import Word
 
 DIRECTORIES = ("/run/containers/systemd", "/etc/containers/systemd", "/usr/share/containers/systemd")
 """Where Quadlet looks for root's files, highest priority first."""

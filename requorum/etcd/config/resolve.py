@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from requorum.common.parsing.setting_names import is_setting
 from requorum.etcd.config import bitnami, docker, shell, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Slot, UnfollowedError, Value
 from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, NotEtcdError, host_path, setting_of
@@ -14,7 +15,6 @@ from requorum.etcd.config.systemd import Account, Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.etcd.config.values import FLAG
 from requorum.etcd.versions import capabilities
-from requorum.parsing.setting_names import is_setting
 
 _MEMBER_SETTINGS = ("data-dir", "config-file", "initial-cluster", *URL_SETTINGS)
 """Only a member has these. A client's container has variables such as `ETCD_ENDPOINTS`."""

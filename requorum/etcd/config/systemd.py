@@ -8,15 +8,15 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from requorum.common.parsing import unit_file
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.parsing.unit_file import Directive, UnitFileError
+from requorum.common.parsing.words import Word, newline_of
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Files, Slot, Value
 from requorum.etcd.config.model import CREDENTIALS, ConfigError
 from requorum.etcd.config.quadlet import Quadlet, is_container_file
 from requorum.etcd.config.traced import UNKNOWN, Span, Traced, given, of_word, plain
-from requorum.parsing import unit_file
-from requorum.parsing.env_file import Dialect
-from requorum.parsing.unit_file import Directive, UnitFileError
-from requorum.parsing.words import Word, newline_of
 
 _FIXED_SPECIFIERS = {
     "%": "%", "t": "/run", "S": "/var/lib", "C": "/var/cache", "L": "/var/log", "E": "/etc", "T": "/tmp", "V": "/var/tmp",

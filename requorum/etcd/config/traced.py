@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from requorum.parsing.words import Word, common_length
+from requorum.common.parsing.words import Word, common_length
 
 UNKNOWN = "\0"
 """Stands for text that is computed when etcd starts, such as the output of a command."""

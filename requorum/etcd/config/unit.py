@@ -9,6 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import Problem
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.command import Files
 from requorum.etcd.config.env_file import PATH, without_force
@@ -31,8 +33,6 @@ from requorum.etcd.config.systemd import Account, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.unit_edit import splices_for
 from requorum.etcd.versions import capabilities
-from requorum.parsing.env_file import Dialect
-from requorum.problems import Problem
 
 _OWN_DROP_INS = ("requorum-fence.conf", "requorum-force.conf", "zzz-requorum-force.conf", "zz-requorum-start.conf")
 _NEEDED = (

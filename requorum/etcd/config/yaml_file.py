@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import yaml
 
+from requorum.common.parsing import bounded_yaml
+from requorum.common.parsing.words import newline_of
+from requorum.common.parsing.yaml_nodes import is_plain_string, named_values, text_of
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Slot, Value
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import Char, Span, Splice
-from requorum.parsing import bounded_yaml
-from requorum.parsing.words import newline_of
-from requorum.parsing.yaml_nodes import is_plain_string, named_values, text_of
 
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
 _TLS_KEYS = ("cert-file", "key-file", "trusted-ca-file", "ca-file", "client-cert-auth", "auto-tls")

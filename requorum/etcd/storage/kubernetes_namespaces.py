@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from requorum import invocation
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.storage.kubernetes_objects import Owner, is_terminating, possible_containers, read_object
 from requorum.etcd.storage.kubernetes_order import CLAIMS, ROOTS, SERVICES, OwnerGraph, split_key
 from requorum.etcd.storage.requests import key_text
-from requorum.problems import Problem
 
 EVENT = "events"
 CONTROLLED = "pods that their controller re-creates if it needs them"

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
 from dataclasses import dataclass, field
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError

@@ -9,8 +9,8 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from requorum.facts.pki.ca import public_pem
-from requorum.facts.pki.certificates import has_issued, trusted_by
+from requorum.hosts.facts.pki.ca import public_pem
+from requorum.hosts.facts.pki.certificates import has_issued, trusted_by
 
 
 def is_root(authority: x509.Certificate) -> bool:

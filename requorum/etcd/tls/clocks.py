@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificates import NOT_YET_VALID
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.certificates import NOT_YET_VALID
 
 TOLERANCE_SECONDS = 60
 """Clocks that differ by no more than this agree on whether a certificate is valid."""

@@ -1,5 +1,5 @@
 """The changes: idempotent values that describe everything Requorum can do to a host."""
 
-from requorum.changes.base import Change, ChangeFailedError, ScriptChange
+from requorum.hosts.changes.base import Change, ChangeFailedError, ScriptChange
 
 __all__ = ["Change", "ChangeFailedError", "ScriptChange"]

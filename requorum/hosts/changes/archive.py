@@ -14,8 +14,8 @@ import zlib
 from pathlib import Path, PurePosixPath
 from typing import IO, BinaryIO, cast
 
-from requorum.backups.format import sha256_of
-from requorum.parsing.backup_names import SUMS
+from requorum.common.parsing.backup_names import SUMS
+from requorum.offline.backups.format import sha256_of
 from requorum.remote.atomic_file import start_writing_out
 
 _BLOCK = 4 << 20

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Protocol, runtime_checkable
 
-from requorum.changes.base import BACKUP_GLOB, Change, ScriptChange, Shell, quote
-from requorum.changes.sandbox import STOP
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment.config_files import location
-from requorum.facts.deployment.runtime import LOG, TOOL
-from requorum.facts.host import HostFacts
-from requorum.parsing.backup_names import SUMS
-from requorum.progress import seconds_for
+from requorum.common.parsing.backup_names import SUMS
+from requorum.common.progress import seconds_for
+from requorum.hosts.changes.base import BACKUP_GLOB, Change, ScriptChange, Shell, quote
+from requorum.hosts.changes.sandbox import STOP
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts.config_files import location
+from requorum.hosts.launchers.facts.runtime import LOG, TOOL
 from requorum.remote.recording import harmless
 from requorum.remote.sync import SYNC_PROGRAM
 

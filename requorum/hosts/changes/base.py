@@ -13,11 +13,11 @@ from typing import Any, Generic, Protocol
 
 from typing_extensions import TypeVar
 
-from requorum.facts.client_host import Facts
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.system import BACKUP_STEM
-from requorum.facts.shell import CTL
-from requorum.parsing.etcd_log import readable_log
+from requorum.common.parsing.etcd_log import readable_log
+from requorum.hosts.facts.client_host import Facts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.system import BACKUP_STEM
+from requorum.hosts.facts.shell import CTL
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.result import Result
 from requorum.remote.watch import is_watched, with_watch

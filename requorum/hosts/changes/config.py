@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import ScriptChange
-from requorum.changes.files import atomic_write
 from requorum.etcd.config.env_file import FORCE_LINES, OWN_FORCE_LINE, PATH, SUSPENDED
-from requorum.facts.deployment.runtime import FORCE_SHELL
-from requorum.facts.host import HostFacts
+from requorum.hosts.changes.base import ScriptChange
+from requorum.hosts.changes.files import atomic_write
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import FORCE_SHELL
 
 
 def force_only_once(host: str) -> str:

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from requorum.changes.base import BACKUP_GLOB, LABELLED, ScriptChange, quote
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.machine.system import BACKUP_PREFIX
-from requorum.facts.shell import NEEDED
+from requorum.hosts.changes.base import BACKUP_GLOB, LABELLED, ScriptChange, quote
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.machine.system import BACKUP_PREFIX
+from requorum.hosts.facts.shell import NEEDED
 from requorum.remote.sync import SYNC_PROGRAM
 
 MOVE_FUNCTIONS = f"""{NEEDED}

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from requorum.changes.base import ChangeFailedError
-from requorum.client.base import Creation, EtcdClient, Pair
-from requorum.client.transactions import (
+from requorum.common.parsing.etcd_log import readable_log
+from requorum.etcd.api.client import Creation, EtcdClient, Pair
+from requorum.hosts.changes.base import ChangeFailedError
+from requorum.hosts.facts.shell import CTL
+from requorum.remote import Remote, Result
+from requorum.remote.recording import filtered, recorded_errors
+from requorum.remote.transactions import (
     HIDDEN_ERROR,
     KNOWN_ERRORS,
     QUOTED_INPUT,
@@ -17,10 +21,6 @@ from requorum.client.transactions import (
     parse_pairs,
     read_failure,
 )
-from requorum.facts.shell import CTL
-from requorum.parsing.etcd_log import readable_log
-from requorum.remote import Remote, Result
-from requorum.remote.recording import filtered, recorded_errors
 
 _RUN = rf"""
 etcdctl_path=$(tool etcdctl)

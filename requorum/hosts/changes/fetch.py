@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO, Protocol, cast
 
-from requorum.changes.archive import ArchiveWriter, find_fault
-from requorum.changes.base import ChangeFailedError, ScriptChange, Shell, quote
-from requorum.parsing.backup_names import SUMS
+from requorum.common.parsing.backup_names import SUMS
+from requorum.hosts.changes.archive import ArchiveWriter, find_fault
+from requorum.hosts.changes.base import ChangeFailedError, ScriptChange, Shell, quote
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read

@@ -11,16 +11,16 @@ from difflib import SequenceMatcher
 from itertools import accumulate
 from typing import ClassVar
 
-from requorum.changes.base import LABELLED, UNFINISHED, ClientChange, ScriptChange, atomic_copy, new_file, quote
+from requorum.common.parsing.diff import unified_hunks
+from requorum.common.parsing.file_secrets import redact_env_file
+from requorum.common.parsing.words import common_length
+from requorum.common.parsing.yaml_secrets import redact_yaml
 from requorum.etcd.config.traced import Span, join
-from requorum.facts import marker
-from requorum.facts.client_host import Facts, with_clients
-from requorum.facts.deployment.config_files import beside, location
-from requorum.facts.host import HostFacts
-from requorum.parsing.diff import unified_hunks
-from requorum.parsing.file_secrets import redact_env_file
-from requorum.parsing.words import common_length
-from requorum.parsing.yaml_secrets import redact_yaml
+from requorum.hosts.changes.base import LABELLED, UNFINISHED, ClientChange, ScriptChange, atomic_copy, new_file, quote
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.client_host import Facts, with_clients
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.config_files import beside, location
 from requorum.remote import redact
 
 

@@ -11,26 +11,26 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass
 
-from requorum.bundle import shell_script
-from requorum.changes.base import ScriptChange, quote
-from requorum.etcd.config.observed import START_OUTPUT
-from requorum.facts import marker
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.without_member import GUARD
+from requorum.common.bundle import shell_script
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.without_member import GUARD
+from requorum.hosts.launchers.facts.observed import START_OUTPUT
 from requorum.remote import lock
 from requorum.remote.script import UNLISTED
 
 LAUNCH = (
     f"{UNLISTED}{IS_RUNNING}{lock.IS_RUNNING}"
-    + shell_script("runtimes/data_only/launcher.sh")
-    + shell_script("runtimes/data_only/barrier.sh")
+    + shell_script("hosts/launchers/runtimes/data_only/launcher.sh")
+    + shell_script("hosts/launchers/runtimes/data_only/barrier.sh")
 )
 """Shell: the functions that run a launcher's commands. Each start in them is behind the barrier."""
 
 
 def _functions() -> str:
     variables = f"guard={GUARD} lock={lock.PATH} marker={marker.PATH} etcd_launcher=commands"
-    return f"{LAUNCH}{variables}\n{shell_script('changes/guard.sh')}"
+    return f"{LAUNCH}{variables}\n{shell_script('hosts/changes/guard.sh')}"
 
 
 @dataclass(frozen=True)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from abc import abstractmethod
 from dataclasses import dataclass, field
 
-from requorum.changes.base import Change
-from requorum.client.base import EtcdClient
-from requorum.client.host import HostClient
+from requorum.etcd.api.client import EtcdClient
+from requorum.hosts.changes.base import Change
+from requorum.hosts.changes.etcd_client import HostClient
 from requorum.remote import Remote
 
 

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from requorum.changes.base import ScriptChange, quote
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import NAMES
-from requorum.facts.state.api import Member
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import NAMES
+from requorum.hosts.facts.state.api import Member
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,7 @@ class AddMember(MemberChange):
 
 @dataclass(frozen=True)
 class PromoteMember(MemberChange):
-    """Promote a learner to a voter. `engine.joins.join.Learner` verifies its data first.
+    """Promote a learner to a voter. `hosts.recovery.joins.join.Learner` verifies its data first.
 
     etcd refuses while the learner's WAL is behind, and this change waits for that. etcd does not check that the learner is
     still running, although a dead voter can stop all writes, so this change requires one of its ports to be open. Any port

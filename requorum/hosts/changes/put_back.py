@@ -5,9 +5,9 @@ from __future__ import annotations
 from abc import abstractmethod
 from dataclasses import dataclass
 
-from requorum.changes.base import LABELLED, ScriptChange, quote
-from requorum.changes.data_dir import MOVE_FUNCTIONS
-from requorum.facts.machine.process import IS_RUNNING
+from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
+from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
+from requorum.hosts.facts.machine.process import IS_RUNNING
 
 _INSTALL = f"""
 copy() {{  # copy the files $2... into the staged directory $1

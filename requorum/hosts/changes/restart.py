@@ -5,12 +5,12 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, field, replace
 
-from requorum.changes.base import ScriptChange, quote
-from requorum.changes.service import api_from_data, started
-from requorum.changes.start_log import WATCH_LOG
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
-from requorum.facts.state.login import HAS_QUORUM
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.service import api_from_data, started
+from requorum.hosts.changes.start_log import WATCH_LOG
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING, ONLY_OPEN
+from requorum.hosts.facts.state.login import HAS_QUORUM
 
 EXITED = "requorum: etcd has exited"
 """The line that ends the reason for which `AwaitMember` has failed, unless it only timed out."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from requorum import progress
-from requorum.changes import sandbox
-from requorum.changes.base import quote
+from requorum.common import progress
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
-from requorum.facts.deployment.runtime import TOOL
-from requorum.facts.host import HostFacts
-from requorum.facts.state.key_pages import PAGES
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.base import quote
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.key_pages import PAGES
+from requorum.hosts.launchers.facts.runtime import TOOL
 
 _PEER = "http://127.0.0.1:2380"
 _ALONE = f"--name scratch --initial-cluster scratch={_PEER} --initial-advertise-peer-urls {_PEER}"

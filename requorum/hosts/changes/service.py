@@ -6,16 +6,16 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import ClassVar
 
-from requorum.changes.base import ScriptChange, quote
-from requorum.changes.config import force_only_once
-from requorum.changes.image_pulls import WITHOUT_PULLS
-from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.etcd.storage.membership import voter_ids_of
-from requorum.facts.deployment.runtime import SERVICE, RuntimeFacts
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING, Process
-from requorum.facts.state.api import Api, Member, MemberList, Status
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.config import force_only_once
+from requorum.hosts.changes.image_pulls import WITHOUT_PULLS
+from requorum.hosts.changes.start_log import WATCH_LOG
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING, Process
+from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
+from requorum.hosts.launchers.facts.runtime import SERVICE, RuntimeFacts
 
 _KILL_SECONDS = 40
 """How long a killed process may take to exit; its disk may be slow."""
@@ -278,7 +278,7 @@ class StartEtcd(Start):
     - It must not come earlier. A host that reboots before the election has to stay fenced from its old peers.
     - It must not be a command of its own. A lost connection would leave the flag for the next start to use.
 
-    Nothing is removed if the start fails, or if etcd was ready already. See `operations.etcd.leave_running_without_force`.
+    Nothing is removed if the start fails, or if etcd was ready already. See `hosts.operations.etcd.leave_running_without_force`.
     """
 
     patience: float = 60

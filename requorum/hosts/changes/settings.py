@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import ScriptChange, quote
-from requorum.changes.files import EditFile, WriteFile
-from requorum.facts.client_host import Facts
-from requorum.facts.deployment import config_files
-from requorum.facts.host import HostFacts
-from requorum.parsing.file_secrets import redact_file
+from requorum.common.parsing.file_secrets import redact_file
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.files import EditFile, WriteFile
+from requorum.hosts.facts.client_host import Facts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts import config_files
 
 
 @dataclass(frozen=True)

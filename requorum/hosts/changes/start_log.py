@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.facts.deployment.runtime import LOG
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.state.service_log import FATAL
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.state.service_log import FATAL
+from requorum.hosts.launchers.facts.runtime import LOG
 
 FAILURES = 3
 """How often etcd must fail in the same way. A joiner may fail once or twice until every peer knows of it."""

@@ -6,16 +6,16 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.changes import ScriptChange, sandbox
-from requorum.changes.base import LABELLED, ChangeFailedError, Shell, describe_failure, quote
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
-from requorum.facts.deployment.runtime import TOOL
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.machine.system import COMMITTED, RAN
-from requorum.facts.state.wal_files import SHA256
+from requorum.hosts.changes import ScriptChange, sandbox
+from requorum.hosts.changes.base import LABELLED, ChangeFailedError, Shell, describe_failure, quote
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.machine.system import COMMITTED, RAN
+from requorum.hosts.facts.state.wal_files import SHA256
+from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.remote import Remote
 from requorum.remote.watch import with_watch
 

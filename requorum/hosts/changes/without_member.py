@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import ScriptChange, quote
-from requorum.changes.guard import LAUNCH
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.without_member import GUARD
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.guard import LAUNCH
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.without_member import GUARD
 
 
 @dataclass(frozen=True)

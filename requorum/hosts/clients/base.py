@@ -6,8 +6,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from typing import ClassVar, Generic, TypeVar
 
-from requorum.changes import Change
-from requorum.diagnosis.endpoints import (
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.endpoint_list import remove_saved_original
+from requorum.hosts.diagnosis.endpoints import (
     HostAddresses,
     advertised_urls,
     disagreements,
@@ -16,13 +18,11 @@ from requorum.diagnosis.endpoints import (
     hosts_of,
     unserved_urls,
 )
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.run import Run
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.facts.clients import State
-from requorum.platforms.endpoint_list import remove_saved_original
-from requorum.problems import Problem
+from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.hosts.facts.clients import State
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.run import Run
 from requorum.remote.answers import parse_answer
 
 Parsed = TypeVar("Parsed")

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from requorum.engine.platform import Platform
-from requorum.engine.run import Run
+from requorum.hosts.clients.flannel.platform import FlannelPlatform
+from requorum.hosts.clients.kubernetes.platform import KubernetesPlatform
+from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
+from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
-from requorum.platforms.flannel.platform import FlannelPlatform
-from requorum.platforms.kubernetes.platform import KubernetesPlatform
-from requorum.platforms.openshift.platform import OpenShiftPlatform
 
 
 def platforms_for(inventory: Inventory, *, is_undelete: bool = False) -> tuple[Platform[Run], ...]:
@@ -18,6 +18,6 @@ def platforms_for(inventory: Inventory, *, is_undelete: bool = False) -> tuple[P
     on_hosts = OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform()
     if not inventory.ansible_inventory:
         return on_hosts
-    from requorum.platforms.ansible.platform import AnsiblePlatform
+    from requorum.hosts.clients.ansible.platform import AnsiblePlatform
 
     return *on_hosts, AnsiblePlatform()

@@ -1,17 +1,17 @@
-"""What the ordinary recovery must know about the revision bump, which `procedures.bump` decides on. No I/O."""
+"""What the ordinary recovery must know about the revision bump, which `hosts.procedures.bump` decides on. No I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.etcd.bump import Bump
 from requorum.etcd.storage.membership import quorum_of
 from requorum.etcd.versions import capabilities
-from requorum.facts.bump import is_swapping
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Marker, Restore, is_learner
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
+from requorum.hosts.facts.bump import is_swapping
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, is_learner
 
 
 @dataclass(frozen=True)

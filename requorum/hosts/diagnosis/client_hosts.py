@@ -8,21 +8,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from requorum.diagnosis.endpoints import (
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.endpoints import (
     HostAddresses,
     host_addresses,
     hosts_of,
     pending_on_clients,
     text_as_recovery_wrote,
 )
-from requorum.diagnosis.hazards.blockers import duplicate_machines
-from requorum.diagnosis.preflight.hosts import not_root
-from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.hazards.blockers import duplicate_machines
+from requorum.hosts.diagnosis.preflight.hosts import not_root
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
-from requorum.problems import Problem
 
 ClientSurvey = Mapping[str, ClientHostFacts | UnreachableHost]
 

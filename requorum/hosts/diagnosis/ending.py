@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
 
-from requorum.diagnosis.wording import command, lines, read_only_advice
-from requorum.facts.host import HostFacts
-from requorum.facts.state.ending import NO_FILES, Ending
+from requorum.hosts.diagnosis.wording import command, lines, read_only_advice
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.ending import NO_FILES, Ending
 
 
 @dataclass(frozen=True, slots=True)

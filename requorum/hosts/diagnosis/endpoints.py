@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from requorum.diagnosis.unreachable import Survey, names_of_host, reached_hosts
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import ClientState, EndpointConfig
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.api import Member, MemberList
+from requorum.hosts.diagnosis.unreachable import Survey, names_of_host, reached_hosts
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import ClientState, EndpointConfig
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory, match_host_name
-from requorum.parsing.urls import THIS_MACHINE, host_of
-from requorum.problems import Problem
 
 HostAddresses = Mapping[str, str]
 """Maps a host name or address, as written in a URL, to the host's name in the inventory.

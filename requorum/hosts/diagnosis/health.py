@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from requorum import invocation
-from requorum.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
-from requorum.diagnosis.preflight.hosts import check_joinable
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.versions import capabilities
-from requorum.facts import marker
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.containers import manifest
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.pki import certificate_requests
-from requorum.facts.state.api import Member
-from requorum.facts.without_member import EMPTIED, NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
+from requorum.hosts.diagnosis.preflight.hosts import check_joinable
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.pki import certificate_requests
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.hosts.launchers.containers import manifest
 from requorum.inventory import Inventory
-from requorum.problems import Problem
 
 CERTIFICATE_DAYS = 30
 NO_CERTIFICATES = "etcd's settings have no certificate files"

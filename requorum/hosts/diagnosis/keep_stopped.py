@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from requorum import invocation
-from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.wording import command, lines
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.host import HostFacts
 
 UNFENCED = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped", "abort-empty-host-can-start"})
 """The problems that `--fence` resolves. A run that continues fences these hosts anyway."""

@@ -14,18 +14,18 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.preflight.start_failures import advertised_url_problem
-from requorum.diagnosis.restores import find_superseded, is_outdated
-from requorum.diagnosis.unreachable import Survey, names_of_host, reached_hosts
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of, voters_of
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker, id_of
-from requorum.facts.pki.certificates import is_address
-from requorum.facts.state.api import Member, MemberList
+from requorum.hosts.diagnosis.preflight.start_failures import advertised_url_problem
+from requorum.hosts.diagnosis.restores import find_superseded, is_outdated
+from requorum.hosts.diagnosis.unreachable import Survey, names_of_host, reached_hosts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker, id_of
+from requorum.hosts.facts.pki.certificates import is_address
+from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory, match_host_name
-from requorum.problems import Problem
 
 # Which member is on which host
 

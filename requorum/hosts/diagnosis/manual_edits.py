@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from shlex import quote
 
-from requorum import bundle
-from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.wording import RERUN, command, lines, names_of
+from requorum.common import bundle
+from requorum.common.problems import Problem
 from requorum.etcd.config.editable import DISCOVERY_SETTINGS
 from requorum.etcd.config.model import EtcdConfig
-from requorum.etcd.config.observed import FENCE_NAME, Launcher, launcher_of
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import FORCE_FLAG
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.hosts.diagnosis.wording import RERUN, command, lines, names_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import FORCE_FLAG
+from requorum.hosts.launchers.facts.observed import FENCE_NAME, Launcher, launcher_of
 
 Edit = Mapping[str, str | None]
 """The new value of each setting, or None to remove it."""

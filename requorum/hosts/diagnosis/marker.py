@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from requorum.diagnosis.bump import BumpPlan
-from requorum.diagnosis.lineage import is_rollback_obsolete
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.etcd.bump import Reason
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of
+from requorum.hosts.diagnosis.bump import BumpPlan
+from requorum.hosts.diagnosis.lineage import is_rollback_obsolete
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, line_of
 
 
 def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reached: Mapping[str, HostFacts]) -> Marker:

@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.lineage import host_of, own_id
-from requorum.diagnosis.unreachable import (
+from requorum.common.decisions import Decisions
+from requorum.etcd.storage.backend import DbMember
+from requorum.hosts.diagnosis.lineage import host_of, own_id
+from requorum.hosts.diagnosis.unreachable import (
     Survey,
     expected_host,
     is_name_of,
@@ -20,10 +21,9 @@ from requorum.diagnosis.unreachable import (
     name_for_flag,
     reached_hosts,
 )
-from requorum.etcd.storage.backend import DbMember
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import Decided, HostSeen, Marker
-from requorum.facts.state.api import Member
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Decided, HostSeen, Marker
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import resolve_decisions
 

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum import invocation
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.wording import command, lines, resume_command
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.membership import quorum_of
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker, Restore
-from requorum.facts.restore import has_restored_data, started_hosts
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.diagnosis.wording import command, lines, resume_command
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker, Restore
+from requorum.hosts.facts.restore import has_restored_data, started_hosts
 
 
 @dataclass(frozen=True)

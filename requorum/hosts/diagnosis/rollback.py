@@ -1,17 +1,17 @@
-"""What an unfinished recovery has changed on the hosts, and the plan to roll it back. `procedures.abort` makes that plan."""
+"""What an unfinished recovery has changed on the hosts, and the plan to roll it back. `hosts.procedures.abort` makes that plan."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum import invocation
-from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.system import ASIDE_PREFIX
-from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker
-from requorum.facts.restore import stage_of
-from requorum.problems import Problem
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.system import ASIDE_PREFIX
+from requorum.hosts.facts.marker import PATH, REWRITE_ADVICE, Marker
+from requorum.hosts.facts.restore import stage_of
 
 
 @dataclass(frozen=True)

@@ -6,17 +6,17 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.wording import as_sentence, lines, member_name, set_lost
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.parsing.urls import THIS_MACHINE
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import urls_of
-from requorum.facts.state.api import Member
-from requorum.facts.without_member import NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.hosts.diagnosis.wording import as_sentence, lines, member_name, set_lost
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import urls_of
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.facts.without_member import NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.inventory import Inventory, match_host_name
 from requorum.inventory.decisions import can_name_member
-from requorum.parsing.urls import THIS_MACHINE
-from requorum.problems import Evidence, Problem
 
 Survey = Mapping[str, "HostFacts | UnreachableHost"]
 

@@ -6,14 +6,14 @@ import posixpath
 import shlex
 from collections.abc import Iterable
 
-from requorum import invocation
-from requorum.decisions import Decisions
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.snapshot import LATEST
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore
-from requorum.facts.state.api import Member
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Restore
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
 
 RERUN = "Then rerun."

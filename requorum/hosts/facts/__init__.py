@@ -1,1 +1,1 @@
-"""One command and one pure parser for each fact. `requorum.engine.survey` runs the commands."""
+"""One command and one pure parser for each fact. `requorum.hosts.survey` runs the commands."""

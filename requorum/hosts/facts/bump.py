@@ -13,10 +13,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Marker, Restore
-from requorum.facts.restore import Stage, stage_of
-from requorum.facts.state.api import Hash, parse_hash
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore
+from requorum.hosts.facts.restore import Stage, stage_of
+from requorum.hosts.facts.state.api import Hash, parse_hash
 from requorum.remote import Remote, harmless
 from requorum.remote.watch import watch_read
 

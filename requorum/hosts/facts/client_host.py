@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TypeVar, final
 
-from requorum.facts.clients import ClientState
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.host import HostFacts
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import harmless

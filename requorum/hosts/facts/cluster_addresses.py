@@ -7,11 +7,11 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from urllib.parse import urlsplit
 
-from requorum.etcd.config.observed import launcher_of
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.without_member import HostWithoutMember
+from requorum.common.parsing.urls import host_of
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.inventory.model import EtcdHost, Launching
-from requorum.parsing.urls import host_of
 
 _HOST_NAME = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 

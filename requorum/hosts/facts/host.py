@@ -13,30 +13,30 @@ from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.membership import voters_of
 from requorum.etcd.storage.wal.fork import Fork
 from requorum.etcd.versions import capabilities
-from requorum.facts import marker
-from requorum.facts.clients import ClientState
-from requorum.facts.deployment import preamble
-from requorum.facts.machine import process, service
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.activity import Activity, State
-from requorum.facts.machine.advisor import RuntimeAdvisor
-from requorum.facts.machine.nearby_data import NearbyData
-from requorum.facts.machine.process import Process
-from requorum.facts.machine.running import RunningEtcd
-from requorum.facts.machine.service import Unit
-from requorum.facts.machine.system import Machine
-from requorum.facts.marker import Baseline, Marker, Restore
-from requorum.facts.network.addresses import Move
-from requorum.facts.network.peers import Link
-from requorum.facts.pki import ca, certificate_requests, certificates
-from requorum.facts.pki.ca import NO_CA, Ca
-from requorum.facts.pki.certificate_requests import NO_REQUESTS, CertificateRequests
-from requorum.facts.pki.certificates import Certificates
-from requorum.facts.state import api as members
-from requorum.facts.state import v2_api
-from requorum.facts.state.api import Api, Member
-from requorum.facts.state.ending import Ending
-from requorum.facts.state.v2_api import NOT_QUERIED, V2
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.machine import process
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.machine.activity import Activity, State
+from requorum.hosts.facts.machine.nearby_data import NearbyData
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.machine.running import RunningEtcd
+from requorum.hosts.facts.machine.system import Machine
+from requorum.hosts.facts.marker import Baseline, Marker, Restore
+from requorum.hosts.facts.network.addresses import Move
+from requorum.hosts.facts.network.peers import Link
+from requorum.hosts.facts.pki import ca, certificate_requests, certificates
+from requorum.hosts.facts.pki.ca import NO_CA, Ca
+from requorum.hosts.facts.pki.certificate_requests import NO_REQUESTS, CertificateRequests
+from requorum.hosts.facts.pki.certificates import Certificates
+from requorum.hosts.facts.state import api as members
+from requorum.hosts.facts.state import v2_api
+from requorum.hosts.facts.state.api import Api, Member
+from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.facts.state.v2_api import NOT_QUERIED, V2
+from requorum.hosts.launchers.facts import preamble, service
+from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
+from requorum.hosts.launchers.facts.service import Unit
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import filtered, harmless
@@ -202,7 +202,7 @@ class HostFacts:
 
     @property
     def variables(self) -> dict[str, str]:
-        """The shell variables that commands on this host need. See `facts.deployment.preamble`."""
+        """The shell variables that commands on this host need. See `hosts.launchers.facts.preamble`."""
         conf = self.move.applied_to(self.conf) if self.move else self.conf
         return preamble.variables(conf, self.unit.runtime.unit, self.bin_dir, self.neighbours)
 

@@ -14,12 +14,12 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 from typing import Any
 
+from requorum.common.rescued import Rescued
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import checksums
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.snapshot import Replayed
-from requorum.rescued import Rescued
 
 PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"

@@ -1,15 +1,15 @@
-"""Bash snippets that several commands share. They run on the host, with the variables of `facts.deployment.preamble`."""
+"""Bash snippets that several commands share. They run on the host, with the variables of `hosts.launchers.facts.preamble`."""
 
 from __future__ import annotations
 
-from requorum.bundle import shell_script
-from requorum.facts.deployment.runtime import TOOL
+from requorum.common.bundle import shell_script
+from requorum.hosts.launchers.facts.runtime import TOOL
 
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
 
 NAMES = (
-    shell_script("facts/network/container.sh")
+    shell_script("remote/probes/container.sh")
     + r"""
 addresses_for() {  # sets `addresses` to what etcd's container defines for name $1; otherwise to $1, and fails
   local pair name=${1,,}
@@ -58,7 +58,7 @@ valid() {  # print the CAs in a file that have not expired, or else all, so that
 
 IS_SIGNED = (
     VALID
-    + shell_script("facts/pki/same_subject.sh")
+    + shell_script("hosts/facts/pki/same_subject.sh")
     + r"""is_signed() {  # succeeds if a CA in file $1 has signed the chain in file $2, and sets `verified` to openssl's output
   verified=$(openssl verify -partial_chain -CAfile "$1" -untrusted "$2" "$2" 2>&1)
   [[ $verified != *expired* ]] || verified=$(openssl verify -partial_chain -CAfile <(valid "$1") -untrusted "$2" "$2" 2>&1)

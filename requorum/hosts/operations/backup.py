@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from requorum.changes import Change
-from requorum.changes.backup import (
+from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
+from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.backup import (
     OTHER_FILES,
     CopyConfiguration,
     CopyTree,
@@ -17,14 +19,12 @@ from requorum.changes.backup import (
     SaveSnapshot,
     snapshot_change,
 )
-from requorum.changes.fetch import FetchTree
-from requorum.changes.files import RemoveFile, RestoreFile
-from requorum.changes.settings import ReloadSettings
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
-from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
-from requorum.facts.host import HostFacts
+from requorum.hosts.changes.fetch import FetchTree
+from requorum.hosts.changes.files import RemoveFile, RestoreFile
+from requorum.hosts.changes.settings import ReloadSettings
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.facts.host import HostFacts
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
 

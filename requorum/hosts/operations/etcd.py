@@ -5,15 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from requorum.changes import Change
-from requorum.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
-from requorum.changes.membership import DisarmNoSpace
-from requorum.changes.put_back import PutBackCopy, PutBackOpenFiles
-from requorum.changes.service import DisableEtcd, StallRestart, Start
-from requorum.changes.settings import EditSettings, ReloadSettings
-from requorum.changes.wal import Append, CommitWal, RestoreWal, VerifyOnCopy
-from requorum.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
-from requorum.diagnosis.preflight.requirements import denied_directories, new_owner_of
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
@@ -21,12 +12,21 @@ from requorum.etcd.storage.replayed import ExpectedState
 from requorum.etcd.storage.wal.log import Log
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import Capabilities, capabilities
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.process import Process
-from requorum.facts.machine.system import ASIDE_PREFIX, BACKUP_PREFIX, COPY_PREFIX
-from requorum.facts.state.api import Member
-from requorum.operations.backup import BackupPaths
-from requorum.runtimes.registry import runtime_of
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
+from requorum.hosts.changes.membership import DisarmNoSpace
+from requorum.hosts.changes.put_back import PutBackCopy, PutBackOpenFiles
+from requorum.hosts.changes.service import DisableEtcd, StallRestart, Start
+from requorum.hosts.changes.settings import EditSettings, ReloadSettings
+from requorum.hosts.changes.wal import Append, CommitWal, RestoreWal, VerifyOnCopy
+from requorum.hosts.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
+from requorum.hosts.diagnosis.preflight.requirements import denied_directories, new_owner_of
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.machine.system import ASIDE_PREFIX, BACKUP_PREFIX, COPY_PREFIX
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.operations.backup import BackupPaths
 
 
 def stop(facts: HostFacts) -> list[Change]:

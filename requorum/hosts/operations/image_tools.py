@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.changes import Change
-from requorum.facts.host import HostFacts
-from requorum.runtimes.registry import runtime_of
+from requorum.hosts.changes import Change
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.runtimes.registry import runtime_of
 
 
 def extract_tools(facts: HostFacts) -> list[Change]:

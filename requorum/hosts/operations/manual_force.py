@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.changes import Change
-from requorum.changes.settings import EditSettings, ReloadSettings, UnsetManagerVariable
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.service import MANAGER
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.settings import EditSettings, ReloadSettings, UnsetManagerVariable
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.launchers.facts.service import MANAGER
 
 
 def is_in_manifest(facts: HostFacts) -> bool:

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from requorum.changes import Change
-from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
-from requorum.diagnosis.assessment.means import REPLACE
-from requorum.diagnosis.lineage import dropped_by_force
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.preflight.stopped import START, is_stopped
-from requorum.diagnosis.restores import as_record, record_for
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
-from requorum.facts import marker
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import Baseline, Marker, id_of, line_of
-from requorum.facts.state.api import Member
-from requorum.runtimes.registry import runtime_of
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.files import RemoveFile, RemoveUnfinished, WriteFile
+from requorum.hosts.diagnosis.assessment.means import REPLACE
+from requorum.hosts.diagnosis.lineage import dropped_by_force
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.stopped import START, is_stopped
+from requorum.hosts.diagnosis.restores import as_record, record_for
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Baseline, Marker, id_of, line_of
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.launchers.runtimes.registry import runtime_of
 
 
 def marker_for(

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from requorum.changes import Change
-from requorum.changes.membership import (
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.etcd.versions import capabilities, numbers_of
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.membership import (
     AddMember,
     DisarmCorrupt,
     HandOverLeadership,
@@ -13,11 +15,9 @@ from requorum.changes.membership import (
     RemoveMember,
     UpdatePeerUrls,
 )
-from requorum.diagnosis.lineage import own_id
-from requorum.etcd.versions import capabilities, numbers_of
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member
-from requorum.parsing.urls import THIS_MACHINE, host_of
+from requorum.hosts.diagnosis.lineage import own_id
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member
 
 
 def has_learners(through: HostFacts, members: Iterable[HostFacts], *, forceable: bool = True) -> bool:

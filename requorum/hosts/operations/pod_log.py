@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from requorum.changes import Change
-from requorum.changes.fetch import FetchTree
-from requorum.facts.host import HostFacts
-from requorum.operations.backup import BackupPaths
-from requorum.runtimes.registry import runtime_of
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.fetch import FetchTree
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.operations.backup import BackupPaths
 
 
 def save(facts: HostFacts, paths: BackupPaths, label: str) -> list[Change]:

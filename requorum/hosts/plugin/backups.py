@@ -5,17 +5,17 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 from typing import Literal
 
-from requorum import operations
-from requorum.changes.executor import Executor
-from requorum.engine import paths
-from requorum.engine.backups.fetch import fetch_later
-from requorum.engine.backups.member_copies import verified_revision
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
-from requorum.engine.host import Host
-from requorum.facts.host import HostFacts
+from requorum.common.problems import Problem
+from requorum.hosts import operations
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.recovery import paths
+from requorum.hosts.recovery.backups.fetch import fetch_later
+from requorum.hosts.recovery.backups.member_copies import verified_revision
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, discard_advice
+from requorum.hosts.recovery.host import Host
 from requorum.plugin.steps.step import note, note_each, record_backup
-from requorum.problems import Problem
+from requorum.run.executor import Executor
 
 COPY_ADVICE = (
     "Check the free space on the host and on the control node:\ndf -h\n"

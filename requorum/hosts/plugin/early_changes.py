@@ -13,29 +13,29 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from requorum import invocation
 from requorum.audit.journal.records import Planned, PlannedStep, StepBegan, StepEnded
-from requorum.changes.base import Change
-from requorum.consent import LossKind
-from requorum.diagnosis.assessment.selection import select_history
-from requorum.diagnosis.hazards.blockers import find_blockers
-from requorum.diagnosis.hazards.deleted_data import check_can_be_ended, processes_to_save
-from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
-from requorum.diagnosis.keep_stopped import UNFENCED, is_fenceable
-from requorum.diagnosis.preflight.runtime import runtime_conflicts
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine import locks
-from requorum.engine.run import Run
-from requorum.facts.machine.process import Process
-from requorum.operations.etcd import put_back
-from requorum.operations.fence import fence_host
+from requorum.common import invocation
+from requorum.common.consent import LossKind
+from requorum.common.problems import Problem
+from requorum.hosts.changes.base import Change
+from requorum.hosts.diagnosis.assessment.selection import select_history
+from requorum.hosts.diagnosis.hazards.blockers import find_blockers
+from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended, processes_to_save
+from requorum.hosts.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
+from requorum.hosts.diagnosis.keep_stopped import UNFENCED, is_fenceable
+from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.operations.etcd import put_back
+from requorum.hosts.operations.fence import fence_host
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.recovery import locks
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.confirm import FRESH_SECONDS, NotConfirmedError, ask
 from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.screen import Write
-from requorum.problems import Problem
-from requorum.procedures import inspection
-from requorum.procedures.registry import means_of
 from requorum.remote.errors import AdvisedError
 
 EarlyChange = Callable[[Run, pytest.Config, Write], None]

@@ -20,7 +20,8 @@ from _pytest.python import importtestmodule
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Record
-from requorum.engine.run import Run
+from requorum.common.threads import start_daemon
+from requorum.hosts.recovery.run import Run
 from requorum.plugin import options
 from requorum.plugin.output.confirm import EarlyResults, SiteSteps
 from requorum.plugin.scheduling import selection
@@ -29,7 +30,6 @@ from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Failure, StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.remote.step_local import own_step
-from requorum.threads import start_daemon
 
 
 class _Notebook(Journal):

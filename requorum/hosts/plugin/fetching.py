@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 import threading
 
-from requorum.engine.backups.fetch import BackgroundFetch
+from requorum.hosts.recovery.backups.fetch import BackgroundFetch
 from requorum.plugin import signals
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write

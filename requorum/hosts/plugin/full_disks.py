@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from posixpath import dirname
 
 from requorum.audit.journal.file import JournalError
-from requorum.engine.local_disk import measure_locally
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.machine import disk
+from requorum.common.threads import read_each
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.offline.local_disk import measure_locally
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
-from requorum.threads import read_each
+from requorum.remote.probes import disk
 
 STATE_PATHS = ("/run", "/var/lib")
 """Where a recovery keeps its own files on every host."""

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum import invocation
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.run import Run
-from requorum.engine.survey.questions import advise_completion
-from requorum.facts.host import UnreachableHost
-from requorum.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.common import invocation
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.hosts.launchers.discovery.questions import advise_completion
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.recovery.run import Run
 from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.layout import sentence
-from requorum.procedures.registry import Procedures
 
 
 def describe_unfenced(run: Run, final: Diagnosis) -> list[str]:

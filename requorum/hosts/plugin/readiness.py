@@ -7,10 +7,10 @@ from contextlib import suppress
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.readiness import DeferredError, assumed_outages, describe_outage
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.recovery.readiness import DeferredError, assumed_outages, describe_outage
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.step import StepSkippedError, current_step, note
 

@@ -6,22 +6,22 @@ from collections.abc import Sequence
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine import locks, waits
-from requorum.engine.background import Background
-from requorum.engine.backups.fetch import BackgroundFetch
-from requorum.engine.emptied.joiners import add_learned_joiners, find_late_hosts
-from requorum.engine.run import Run
-from requorum.engine.survey.describe import describe_commands
-from requorum.facts.without_member import hosts_without_member
-from requorum.plugin.hosts import outcome, steps, survey
-from requorum.plugin.hosts.fetching import finish_fetching
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.without_member import hosts_without_member
+from requorum.hosts.plugin import early_steps as early
+from requorum.hosts.plugin import outcome, steps, survey
+from requorum.hosts.plugin.fetching import finish_fetching
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.recovery import locks, waits
+from requorum.hosts.recovery.background import Background
+from requorum.hosts.recovery.backups.fetch import BackgroundFetch
+from requorum.hosts.recovery.joins.emptied import add_learned_joiners, find_late_hosts
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.describe import describe_commands
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import RunHooks
-from requorum.plugin.scheduling import early
 from requorum.plugin.steps.definition import Step
-from requorum.procedures.description import Item
-from requorum.procedures.registry import Procedures
+from requorum.run.description import Item
 
 
 class HostRunHooks(RunHooks):

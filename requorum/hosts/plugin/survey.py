@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.preflight.running import is_in_quorum
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine import locks
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.restore import has_restored_data
-from requorum.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.hosts.diagnosis.preflight.running import is_in_quorum
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.restore import has_restored_data
+from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.hosts.recovery import locks
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.layout import table
 
 SLOW_HOST_SECONDS = 1.0

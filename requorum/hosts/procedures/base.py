@@ -10,10 +10,10 @@ from abc import abstractmethod
 from collections.abc import Callable, Collection
 from copy import copy
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.run import Run
-from requorum.procedures.description import Description
-from requorum.procedures.description import Item as Item
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.recovery.run import Run
+from requorum.run.description import Description
+from requorum.run.description import Item as Item
 
 
 class Procedure(Description[Run]):

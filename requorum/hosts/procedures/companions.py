@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.facts.without_member import HostWithoutMember, hosts_without_member
-from requorum.procedures.base import Item
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.without_member import HostWithoutMember, hosts_without_member
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 
 COMPANIONS = "Programs"
 """The label of the item. Programs come and go, so it is not binding."""

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from requorum import invocation
-from requorum.diagnosis.lineage import is_freshly_bootstrapped
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.verdict.unstarted import describe_unstarted
-from requorum.engine.emptied.joiners import find_hosts_to_learn
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
+from requorum.common import invocation
 from requorum.etcd.bump import Bump
-from requorum.facts.without_member import EMPTIED, NO_MEMBER, emptied_hosts, hosts_without_member
-from requorum.procedures.base import Item
-from requorum.procedures.companions import COMPANIONS, describe_companions, find_stopped_hosts
-from requorum.procedures.restart_order import Moment, can_spare_a_member
+from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.unstarted import describe_unstarted
+from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, emptied_hosts, hosts_without_member
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.companions import COMPANIONS, describe_companions, find_stopped_hosts
+from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member
+from requorum.hosts.recovery.joins.emptied import find_hosts_to_learn
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.run.patroni.plan import PatroniPlan
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
 _PROTECTION = "Protect"

@@ -10,24 +10,24 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 
-from requorum.backups.snapshot_file import read_users
-from requorum.consent import LossKind
-from requorum.decisions import UNDECIDED
-from requorum.diagnosis.client_hosts import add_client_hosts
-from requorum.diagnosis.manual_edits import check_runbook_knows_runtime
-from requorum.diagnosis.verdict.data_loss import with_missing_evidence
-from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.diagnosis.verdict.result import ChosenForce
-from requorum.diagnosis.wording import lines
-from requorum.engine.backups.fetch import check_reports_location
-from requorum.engine.run import Login, Run
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.problems import Problem
-from requorum.procedures import without_login
-from requorum.procedures.joiners import leave_out_unfit
-from requorum.procedures.outlook import add_decisions, look_ahead
-from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
-from requorum.procedures.repair import Repairable
+from requorum.common.consent import LossKind
+from requorum.common.decisions import UNDECIDED
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.client_hosts import add_client_hosts
+from requorum.hosts.diagnosis.manual_edits import check_runbook_knows_runtime
+from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.hosts.diagnosis.verdict.result import ChosenForce
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.procedures import without_login
+from requorum.hosts.procedures.joiners import leave_out_unfit
+from requorum.hosts.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
+from requorum.hosts.procedures.repair import Repairable
+from requorum.hosts.recovery.backups.fetch import check_reports_location
+from requorum.hosts.recovery.run import Login, Run
+from requorum.hosts.survey.authentication import LoginCheck
+from requorum.offline.backups.snapshot_file import read_users
+from requorum.run.outlook import add_decisions, look_ahead
 
 
 def give_verdict(run: Run) -> Diagnosis:

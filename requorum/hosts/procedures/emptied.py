@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from requorum.changes.executor import Executor
-from requorum.changes.guard import EndGuard, TryStart
-from requorum.diagnosis.preflight.hosts import check_host
-from requorum.engine.emptied.facts import search_data
-from requorum.engine.emptied.joiners import add_joiner, read_learned
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.launcher_scripts.checks import check_launcher_scripts
-from requorum.engine.run import Run
-from requorum.facts.clients import client_roles
-from requorum.facts.cluster_addresses import fits_cluster
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.without_member import EmptiedHost
-from requorum.operations import fence, image_tools
-from requorum.procedures.joiners import find_obstacles
+from requorum.hosts.changes.guard import EndGuard, TryStart
+from requorum.hosts.diagnosis.preflight.hosts import check_host
+from requorum.hosts.facts.clients import client_roles
+from requorum.hosts.facts.cluster_addresses import fits_cluster
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.without_member import EmptiedHost
+from requorum.hosts.launchers.discovery.emptied_facts import search_data
+from requorum.hosts.launchers.scripts.checks import check_launcher_scripts
+from requorum.hosts.operations import fence, image_tools
+from requorum.hosts.procedures.joiners import find_obstacles
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.joins.emptied import add_joiner, read_learned
+from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
+from requorum.run.executor import Executor
 
 
 class TrialStart:

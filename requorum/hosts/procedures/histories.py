@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from requorum.consent import LossKind, flags_for
-from requorum.diagnosis.assessment.histories import History, group_by_history, identity
-from requorum.diagnosis.assessment.hosts import Standing, as_stopped
-from requorum.diagnosis.assessment.means import HISTORIES, Compare
-from requorum.diagnosis.assessment.selection import ask_for_choice, compare_histories
-from requorum.diagnosis.lineage import own_id
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.wording import lines
-from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.roles import Roles
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
-from requorum.procedures.base import Item
-from requorum.procedures.repair import Repair
-from requorum.procedures.restart_order import Moment, can_spare_a_member, diagnosis_of
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.assessment.histories import History, group_by_history, identity
+from requorum.hosts.diagnosis.assessment.hosts import Standing, as_stopped
+from requorum.hosts.diagnosis.assessment.means import HISTORIES, Compare
+from requorum.hosts.diagnosis.assessment.selection import ask_for_choice, compare_histories
+from requorum.hosts.diagnosis.lineage import own_id
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member, diagnosis_of
+from requorum.hosts.recovery.roles import Roles
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons.histories import HistoryComparison
 
 
 class HistoryRepair(Repair):

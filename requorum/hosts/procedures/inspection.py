@@ -7,15 +7,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from requorum.audit.journal.records import HostSurveyed, VerdictGiven
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
-from requorum.diagnosis.remembered import recall_decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import as_sentence, lines
-from requorum.engine import locks
-from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
-from requorum.engine.run import Run
-from requorum.engine.survey.describe import (
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
+from requorum.hosts.diagnosis.remembered import recall_decisions
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.diagnosis.wording import as_sentence, lines
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
+from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
+from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
+from requorum.hosts.procedures.registry import Procedures, check_backups
+from requorum.hosts.recovery import locks
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.describe import (
     data_state,
     describe_host,
     describe_store,
@@ -23,15 +28,10 @@ from requorum.engine.survey.describe import (
     leader_lost_at,
     member_state,
 )
-from requorum.engine.survey.questions import collect_questions, may_be_reprovisioned
-from requorum.engine.survey.surveyor import Attempt, ReprovisionedError, UndiscoveredError
-from requorum.facts.host import UnreachableHost
-from requorum.facts.without_member import HostWithoutMember, emptied_hosts
+from requorum.hosts.survey.surveyor import Attempt, ReprovisionedError, UndiscoveredError
 from requorum.inventory.amend import advise_hosts_block
-from requorum.problems import Evidence, Problem
-from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
-from requorum.procedures.outlook import look_ahead
-from requorum.procedures.registry import Procedures, check_backups
+from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
+from requorum.run.outlook import look_ahead
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""

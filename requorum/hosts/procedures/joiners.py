@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from requorum.diagnosis.preflight.capacity import check_quota
-from requorum.diagnosis.preflight.hosts import check_binaries, check_joinable, check_storage, foreign_ports
-from requorum.diagnosis.preflight.start_failures import check_not_masked, port_conflicts
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.run import Run
-from requorum.problems import Problem
-from requorum.procedures.registry import Authority, uncorrected
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.capacity import check_quota
+from requorum.hosts.diagnosis.preflight.hosts import check_binaries, check_joinable, check_storage, foreign_ports
+from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, port_conflicts
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.procedures.registry import Authority, uncorrected
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.run import Run
 
 
 def leave_out_unfit(run: Run, found: Diagnosis, decide_again: Callable[[Run], Diagnosis]) -> Diagnosis:

@@ -4,24 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.hosts import manual_force_flags
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.roles import Role, Roles
-from requorum.engine.run import Run
+from requorum.common.problems import Problem
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.deployment import config_files
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import FORCE_FLAG
-from requorum.facts.machine.service import MANAGER
-from requorum.facts.marker import UNFORCE_REPAIR
-from requorum.operations import manual_force
-from requorum.problems import Problem
-from requorum.procedures.certificates.procedure import unresponsive_members
-from requorum.procedures.quota.procedure import FreeSpace
-from requorum.procedures.repair import Repair
-from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins, diagnosis_of
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import FORCE_FLAG
+from requorum.hosts.facts.marker import UNFORCE_REPAIR
+from requorum.hosts.launchers.facts import config_files
+from requorum.hosts.launchers.facts.service import MANAGER
+from requorum.hosts.operations import manual_force
+from requorum.hosts.procedures.certificates.procedure import unresponsive_members
+from requorum.hosts.procedures.quota.procedure import FreeSpace
+from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.restart_order import (
+    PAUSE_NOTICE,
+    Moment,
+    can_spare_a_member,
+    can_wait_for_joins,
+    diagnosis_of,
+)
+from requorum.hosts.recovery.roles import Role, Roles
+from requorum.hosts.recovery.run import Run
 
 
 class ManualForceRepair(Repair):

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from requorum import operations
 from requorum.audit.report.terms import RECOVERY
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.emptied.joiners import find_hosts_to_learn
-from requorum.engine.run import Run
-from requorum.engine.survey.describe import is_past_no_return
-from requorum.procedures import consequences
-from requorum.procedures.base import Item, Procedure
+from requorum.hosts import operations
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.procedures import consequences
+from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.recovery.joins.emptied import find_hosts_to_learn
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.describe import is_past_no_return
 
 _CHOSEN_FORCE = (
     "The forced start is your choice: a majority of the members has intact data, so Requorum does not recommend it. "

@@ -5,26 +5,27 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from requorum import __version__, invocation
-from requorum.diagnosis.assessment.means import Means
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.run import Run
-from requorum.platforms.patroni.fixture import add_patroni
-from requorum.problems import Problem
-from requorum.procedures.abort.procedure import AbortProcedure
-from requorum.procedures.base import Procedure
-from requorum.procedures.bump.rules import add_forced_bump
-from requorum.procedures.certificates.fixture import Authority as Authority
-from requorum.procedures.certificates.procedure import CertificateRepair
-from requorum.procedures.histories import HistoryRepair
-from requorum.procedures.manual_force import ManualForceRepair
-from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
-from requorum.procedures.recovery import RecoveryProcedure
-from requorum.procedures.repair import Repair
-from requorum.procedures.replace import ReplaceMembers
-from requorum.procedures.restore.salvage.procedure import SalvageProcedure
-from requorum.procedures.start.procedure import StartRepair
-from requorum.procedures.v2.fixture import V2Store as V2Store
+from requorum import __version__
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.hosts.clients.patroni.fixture import add_patroni
+from requorum.hosts.diagnosis.assessment.means import Means
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.procedures.abort.procedure import AbortProcedure
+from requorum.hosts.procedures.base import Procedure
+from requorum.hosts.procedures.bump.rules import add_forced_bump
+from requorum.hosts.procedures.certificates.fixture import Authority as Authority
+from requorum.hosts.procedures.certificates.procedure import CertificateRepair
+from requorum.hosts.procedures.histories import HistoryRepair
+from requorum.hosts.procedures.manual_force import ManualForceRepair
+from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
+from requorum.hosts.procedures.recovery import RecoveryProcedure
+from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.replace import ReplaceMembers
+from requorum.hosts.procedures.restore.salvage.procedure import SalvageProcedure
+from requorum.hosts.procedures.start.procedure import StartRepair
+from requorum.hosts.procedures.v2.fixture import V2Store as V2Store
+from requorum.hosts.recovery.run import Run
 
 REPAIRS: list[type[Repair]] = [
     HistoryRepair,
@@ -59,7 +60,7 @@ class Procedures:
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
         if run.request.undelete is not None:
-            from requorum.procedures.undelete.procedure import Undelete
+            from requorum.hosts.procedures.undelete.procedure import Undelete
 
             undelete = Undelete(run)
             self.repairs, self.all, self.active, self.leading = [], (undelete,), (undelete,), undelete
@@ -67,7 +68,7 @@ class Procedures:
 
 def check_backups(run: Run) -> list[Problem]:
     """Return a problem if the cluster lacks data that its backups have."""
-    from requorum.procedures.backup.hosts import compare_with_backups  # An outage does not need it.
+    from requorum.hosts.procedures.backup.hosts import compare_with_backups  # An outage does not need it.
 
     problems, _ = compare_with_backups(run)
     return problems

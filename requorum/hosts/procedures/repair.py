@@ -11,15 +11,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from requorum import bundle, invocation
 from requorum.audit.journal.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.report.terms import REPAIR
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
-from requorum.facts.marker import RepairWork
-from requorum.problems import Problem
-from requorum.procedures.base import Item, Procedure
-from requorum.procedures.companions import describe_companions
+from requorum.common import bundle, invocation
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.procedures.companions import describe_companions
+from requorum.hosts.recovery.roles import CONTROL_NODE, LocalRole, Roles, role
 
 REPAIR_ROLE = "repair "
 """In plan.json, the hosts of a repair have this role, followed by its name."""

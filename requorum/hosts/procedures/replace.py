@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from requorum import bundle
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, REQUESTED
-from requorum.diagnosis.assessment.means import REPLACE
-from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
-from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.restart import RestartPlan
-from requorum.diagnosis.wording import rerun_with
-from requorum.facts.marker import RepairWork
-from requorum.problems import Evidence, Problem
-from requorum.procedures.base import Item
-from requorum.procedures.repair import Repair
+from requorum.common import bundle
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, REQUESTED
+from requorum.hosts.diagnosis.assessment.means import REPLACE
+from requorum.hosts.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.restart import RestartPlan
+from requorum.hosts.diagnosis.wording import rerun_with
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.repair import Repair
 
 _ALARM_STEPS = "test_corrupt_alarm.py"
 

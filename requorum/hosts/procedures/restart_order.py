@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from requorum.diagnosis.lineage import own_id
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.roles import Role, Roles
-from requorum.engine.run import Run
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
-from requorum.operations.membership import has_learners
+from requorum.hosts.diagnosis.lineage import own_id
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.operations.membership import has_learners
+from requorum.hosts.recovery.roles import Role, Roles
+from requorum.hosts.recovery.run import Run
 
 PAUSE_NOTICE = "Writes will pause during each restart, because the other members will be too few for a quorum."
 

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from requorum import bundle
-from requorum.diagnosis.preflight.authentication import denial
-from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.wording import lines
-from requorum.engine.run import Run
-from requorum.engine.survey.without_login import without_denials
-from requorum.problems import Problem
-from requorum.procedures.registry import means_of
+from requorum.common import bundle
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.authentication import denial
+from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.without_login import without_denials
 
 _STEPS = "test_without_login.py"
 _LEAVE_OUT = "If you do not have these credentials, remove etcd.auth. Stopped members can be started without a login."

@@ -8,9 +8,9 @@ from concurrent.futures import CancelledError, Future
 from typing import TypeVar
 
 from requorum.audit.journal.records import CommandRan
-from requorum.engine.run import Run
+from requorum.common.threads import start_daemon
+from requorum.hosts.recovery.run import Run
 from requorum.remote import CommandEnded, Remote
-from requorum.threads import start_daemon
 
 Result = TypeVar("Result")
 

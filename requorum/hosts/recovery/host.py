@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from requorum.engine.fixtures.baseline import HostBaseline
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.roles import CONTROL_NODE
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.without_member import HostWithoutMember
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.recovery.fixtures.baseline import HostBaseline
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.hosts.recovery.run import Run
 from requorum.remote import CONTROL_NODE_LABEL, LocalRunner
 from requorum.remote.testinfra import Service, TestinfraHost
 

@@ -6,17 +6,17 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from requorum.audit.journal.records import ChangeEnded
-from requorum.engine.base_run import BaseRun
-from requorum.engine.run import Run
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.marker import PATH, marker_test
-from requorum.facts.without_member import hosts_without_member
+from requorum.common.threads import read_each
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.marker import PATH, marker_test
+from requorum.hosts.facts.without_member import hosts_without_member
+from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError, harmless
 from requorum.remote import lock as hostlock
 from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
 from requorum.remote.control_lock import Lock, LockedError
 from requorum.remote.lock import HostLock
-from requorum.threads import read_each
+from requorum.run.base_run import BaseRun
 
 
 def take_lock(run: BaseRun, *, seconds: float) -> None:

@@ -5,15 +5,15 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 from typing import ClassVar, Generic, TypeVar
 
-from requorum.changes.base import Change
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import ClientState
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.changes.base import Change
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import ClientState
 from requorum.remote import Output
 
 RunT = TypeVar("RunT")
-"""`engine.run.Run`. It is a parameter because the run holds its platforms, and so imports this module."""
+"""`hosts.recovery.run.Run`. It is a parameter because the run holds its platforms, and so imports this module."""
 
 
 class Platform(Generic[RunT]):

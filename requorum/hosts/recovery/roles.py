@@ -7,21 +7,21 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 
-from requorum.diagnosis.bump import BumpPlan
-from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database, is_out_of_space
-from requorum.diagnosis.preflight.certificates import CertificateOrder
-from requorum.diagnosis.preflight.hosts import manual_force_flags
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.facts.bump import is_bump_pending
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import client_roles
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Restore
+from requorum.hosts.diagnosis.bump import BumpPlan
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm, has_large_database, is_out_of_space
+from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
+from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
+from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.bump import is_bump_pending
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import client_roles
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import DatabaseBump, Restore
+from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
+from requorum.hosts.operations.membership import has_learners
 from requorum.inventory import Inventory
-from requorum.operations.membership import has_learners
-from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 CONTROL_NODE = "bastion"
 """The host name of the machine that runs Requorum, as stored in step ids and journals."""

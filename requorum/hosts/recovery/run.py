@@ -12,37 +12,37 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from requorum.audit.journal.records import Mode
-from requorum.changes.executor import Executor, Model
-from requorum.decisions import Decisions
-from requorum.diagnosis.bump import describe_second_cluster
-from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
-from requorum.diagnosis.marker import make_marker
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.preflight.certificates import CertificateOrder, Renewal, certificate_orders
-from requorum.diagnosis.preflight.hosts import is_added
-from requorum.diagnosis.remembered import record_decisions
-from requorum.diagnosis.restores import RestorePlan
-from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.members import find_emptied_joiners, may_join
-from requorum.engine.base_run import BaseRun, ByType
-from requorum.engine.comparisons.members import compare_members
-from requorum.engine.platform import Platform
-from requorum.engine.roles import CONTROL_NODE, Role, Roles
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor, as_unreachable
-from requorum.facts import cluster_addresses
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker
-from requorum.facts.without_member import emptied_hosts, hosts_without_member
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.bump import describe_second_cluster
+from requorum.hosts.diagnosis.endpoints import host_addresses, names_used_by_clients
+from requorum.hosts.diagnosis.marker import make_marker
+from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, Renewal, certificate_orders
+from requorum.hosts.diagnosis.preflight.hosts import is_added
+from requorum.hosts.diagnosis.remembered import record_decisions
+from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.diagnosis.rollback import RollbackPlan, is_marker_lost
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.members import find_emptied_joiners, may_join
+from requorum.hosts.facts import cluster_addresses
+from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.facts.without_member import emptied_hosts, hosts_without_member
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.recovery.roles import CONTROL_NODE, Role, Roles
+from requorum.hosts.survey.comparisons.members import compare_members
+from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor, as_unreachable
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
-from requorum.problems import Problem
 from requorum.remote import LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
-from requorum.request import Request
+from requorum.run.base_run import BaseRun, ByType
+from requorum.run.executor import Executor, Model
+from requorum.run.patroni.plan import PatroniPlan
 
 T = TypeVar("T")
 

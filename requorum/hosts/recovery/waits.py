@@ -14,10 +14,10 @@ from pathlib import Path
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Ended, HostAwaited
 from requorum.audit.journal.records import Run as RunRecord
-from requorum.engine.base_run import NAME_FORMAT
-from requorum.engine.run import Run
+from requorum.common.threads import start_daemon
+from requorum.hosts.recovery.run import Run
 from requorum.remote.dialler import TIMEOUT_SECONDS
-from requorum.threads import start_daemon
+from requorum.run.base_run import NAME_FORMAT
 
 RECENT = timedelta(minutes=10)
 """For how long after its start a run's finding counts."""

@@ -8,20 +8,20 @@ from dataclasses import dataclass
 from functools import cache
 from typing import TypeVar
 
-from requorum.diagnosis.preflight import authentication
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.survey.member_data import predict_keys
-from requorum.engine.survey.surveyor import unexpected_answer
+from requorum.common.problems import Problem
+from requorum.common.threads import map_concurrently
 from requorum.etcd.storage.auth_store import ROOT, AuthStore
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.host import HostFacts
-from requorum.facts.state import login
-from requorum.facts.state.api import denial_in
-from requorum.facts.state.login import ClientCertificate
+from requorum.hosts.diagnosis.preflight import authentication
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state import login
+from requorum.hosts.facts.state.api import denial_in
+from requorum.hosts.facts.state.login import ClientCertificate
+from requorum.hosts.survey.member_data import predict_keys
+from requorum.hosts.survey.surveyor import unexpected_answer
 from requorum.inventory import EtcdAuth
-from requorum.problems import Problem
 from requorum.remote import Remote, harmless
-from requorum.threads import map_concurrently
 
 Parsed = TypeVar("Parsed")
 

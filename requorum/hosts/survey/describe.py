@@ -6,16 +6,16 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timezone
 
 from requorum.audit.journal.records import DataState, MemberState, StoreMeasured
-from requorum.audit.times import journal_time
-from requorum.diagnosis.assessment.histories import has_history, is_damaged
-from requorum.diagnosis.lineage import removals
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.restores import find_restored_cluster
-from requorum.etcd.config.observed import ObservedSource, launcher_of
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.restore import started_hosts
-from requorum.facts.without_member import EMPTIED, EmptiedHost, HostWithoutMember
+from requorum.common.times import journal_time
+from requorum.hosts.diagnosis.assessment.histories import has_history, is_damaged
+from requorum.hosts.diagnosis.lineage import removals
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.restores import find_restored_cluster
+from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.restore import started_hosts
+from requorum.hosts.facts.without_member import EMPTIED, EmptiedHost, HostWithoutMember
+from requorum.hosts.launchers.facts.observed import ObservedSource, launcher_of
 
 
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:

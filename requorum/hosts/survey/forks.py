@@ -9,15 +9,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
-from requorum.diagnosis.assessment.excess import has_unusable_data
-from requorum.engine.survey import wal_cache
-from requorum.engine.survey.member_data import SEGMENTS
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.fork import Fork, find_fork
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.assessment.excess import has_unusable_data
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey import wal_cache
+from requorum.hosts.survey.member_data import SEGMENTS
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
 
 

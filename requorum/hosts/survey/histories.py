@@ -12,19 +12,19 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 
-from requorum.diagnosis.assessment.excess import has_unusable_data, stored_revision
-from requorum.diagnosis.assessment.histories import find_contenders, group_by_history
-from requorum.diagnosis.assessment.origins import is_founder, is_restored, revision_of
-from requorum.engine.survey.forks import with_forks
-from requorum.engine.survey.member_data import SEGMENTS, read_data, read_settled
+from requorum.common.threads import map_concurrently
 from requorum.etcd.storage.backend import Db, DbMember, read_record
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.keyless import Keyless, read_keyless
-from requorum.facts.host import HostFacts
-from requorum.facts.state.database import read_database
+from requorum.hosts.diagnosis.assessment.excess import has_unusable_data, stored_revision
+from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history
+from requorum.hosts.diagnosis.assessment.origins import is_founder, is_restored, revision_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.forks import with_forks
+from requorum.hosts.survey.member_data import SEGMENTS, read_data, read_settled
 from requorum.remote import Remote, RemoteError, harmless
-from requorum.threads import map_concurrently
+from requorum.remote.probes.database import read_database
 
 _ATTEMPTS = 5
 """How often a database is read while etcd keeps writing to it."""

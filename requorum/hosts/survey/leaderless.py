@@ -6,16 +6,16 @@ from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.host import HostFacts
-from requorum.facts.machine import activity, running
-from requorum.facts.machine.activity import Activity, State
-from requorum.facts.machine.process import Process
-from requorum.facts.machine.running import RunningEtcd
-from requorum.facts.network import peers
-from requorum.facts.state import service_log
+from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.hosts.diagnosis.preflight.stopped import is_stopped
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine import activity, running
+from requorum.hosts.facts.machine.activity import Activity, State
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.machine.running import RunningEtcd
+from requorum.hosts.facts.network import peers
+from requorum.hosts.facts.state import service_log
 from requorum.remote import Remote, RemoteError, harmless
 
 

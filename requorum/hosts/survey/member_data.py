@@ -10,9 +10,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum.backups.key_store import SnapshotStore
-from requorum.backups.snapshot_file import FileImage
-from requorum.engine.survey import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.control_plane import has_kubernetes_write
@@ -24,11 +21,14 @@ from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_l
 from requorum.etcd.storage.startup import Startup, is_self_contained
 from requorum.etcd.storage.wal.log import Entry, Log
 from requorum.etcd.versions import capabilities
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import CTL
-from requorum.facts.state.database import read_database
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.survey import wal_cache
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups.snapshot_file import FileImage
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory, transfer
 from requorum.remote.client import BULK_BYTES
+from requorum.remote.probes.database import read_database
 from requorum.remote.watch import with_watch
 
 SEGMENTS = 2

@@ -10,22 +10,22 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.assessment.histories import has_history
-from requorum.diagnosis.assessment.origins import is_blank, revision_of
-from requorum.diagnosis.hazards.misplaced_data import is_empty_host, lists_host
-from requorum.engine.survey.forks import readable_wal
-from requorum.engine.survey.histories import have_common_record
-from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.requests import key_text
 from requorum.etcd.storage.wal.fork import Writes, find_fork, find_writes
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
-from requorum.facts.state.database import read_database
+from requorum.hosts.diagnosis.assessment.histories import has_history
+from requorum.hosts.diagnosis.assessment.origins import is_blank, revision_of
+from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host, lists_host
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.survey.forks import readable_wal
+from requorum.hosts.survey.histories import have_common_record
+from requorum.hosts.survey.member_data import read_data, read_settled
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
+from requorum.remote.probes.database import read_database
 
 
 def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: Sequence[HostFacts]) -> HostFacts:

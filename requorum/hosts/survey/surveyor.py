@@ -15,50 +15,58 @@ from functools import partial
 from shlex import quote
 from typing import Any, TypeVar
 
-from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
-from requorum.diagnosis.hazards.misplaced_data import is_empty_host
-from requorum.diagnosis.lineage import drop_finished_markers
-from requorum.diagnosis.preflight.running import is_in_quorum
-from requorum.diagnosis.verdict.unstarted import has_unplaced_member
-from requorum.engine.emptied.discovery import EmptiedError, discover_unless_emptied
-from requorum.engine.platform import Platform
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.histories import find_unrelated, read_histories
-from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
-from requorum.engine.survey.member_data import read_data, read_settled
-from requorum.engine.survey.nearby import read_nearby_data
-from requorum.engine.survey.observation import find_strangers
-from requorum.engine.survey.without_login import probe_quorum
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.secrets import redact_value
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.threads import read_each
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
-from requorum.etcd.config.observed import launcher_of
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
-from requorum.facts import client_host, marker
-from requorum.facts.client_host import ClientHostFacts
-from requorum.facts.clients import ClientState
-from requorum.facts.containers import pod
-from requorum.facts.containers.docker import project_of
-from requorum.facts.containers.mounts import remapped_directories
-from requorum.facts.deployment import compose_settings, config_files, preamble
-from requorum.facts.deployment.discovery_errors import DiscoveryError, unreadable_file
-from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
-from requorum.facts.machine import process
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.activity import Activity
-from requorum.facts.machine.service import Unit
-from requorum.facts.network import ports
-from requorum.facts.network.addresses import answering_command, parse_resolved, resolve_command
-from requorum.facts.pki import ca, certificate_requests, certificates
-from requorum.facts.state import api as members
-from requorum.facts.state import ending, service_log, v2_api
-from requorum.facts.state.database import read_database
-from requorum.facts.state.ending import Ending
-from requorum.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.hosts.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
+from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.hosts.diagnosis.lineage import drop_finished_markers
+from requorum.hosts.diagnosis.preflight.running import is_in_quorum
+from requorum.hosts.diagnosis.verdict.unstarted import has_unplaced_member
+from requorum.hosts.facts import client_host, marker
+from requorum.hosts.facts.client_host import ClientHostFacts
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.host import (
+    PARTIAL_FACTS,
+    QUICK_FACTS,
+    STATIC_FACTS,
+    FactName,
+    HostFacts,
+    UnreachableHost,
+    commands,
+)
+from requorum.hosts.facts.machine import process
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.machine.activity import Activity
+from requorum.hosts.facts.network.addresses import answering_command, parse_resolved, resolve_command
+from requorum.hosts.facts.pki import ca, certificate_requests, certificates
+from requorum.hosts.facts.state import api as members
+from requorum.hosts.facts.state import ending, service_log, v2_api
+from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.hosts.launchers.containers import pod
+from requorum.hosts.launchers.containers.docker import project_of
+from requorum.hosts.launchers.containers.mounts import remapped_directories
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.launchers.discovery.emptied import EmptiedError, discover_unless_emptied
+from requorum.hosts.launchers.discovery.observation import find_strangers
+from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, unreadable_file
+from requorum.hosts.launchers.facts.observed import launcher_of
+from requorum.hosts.launchers.facts.service import Unit
+from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.survey.histories import find_unrelated, read_histories
+from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
+from requorum.hosts.survey.member_data import read_data, read_settled
+from requorum.hosts.survey.nearby import read_nearby_data
+from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.secrets import redact_value
-from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.remote import (
     LoginRefusedError,
     Output,
@@ -71,8 +79,8 @@ from requorum.remote import lock as hostlock
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError, describe_read
 from requorum.remote.dialler import BRIEF_SECONDS
 from requorum.remote.errors import LoginShellError, NoSessionError
-from requorum.runtimes.registry import parse_unit
-from requorum.threads import read_each
+from requorum.remote.probes import ports
+from requorum.remote.probes.database import read_database
 
 Found = TypeVar("Found")
 

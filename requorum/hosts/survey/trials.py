@@ -10,25 +10,25 @@ import shlex
 from collections import defaultdict
 from pathlib import PurePosixPath
 
-from requorum.bundle import shell_script
-from requorum.changes import sandbox
-from requorum.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
-from requorum.diagnosis.wording import lines
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.facts.deployment.runtime import TOOL, TOOLS
-from requorum.facts.host import HostFacts
-from requorum.parsing.backup_names import WORKSPACE_PREFIX
-from requorum.problems import Problem
-from requorum.remote import harmless
-from requorum.remote.answers import parse_answer
-from requorum.runtimes.image_tools import (
+from requorum.common.bundle import shell_script
+from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
+from requorum.common.problems import Problem
+from requorum.hosts.changes import sandbox
+from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import TOOL, TOOLS
+from requorum.hosts.launchers.runtimes.image_tools import (
     DIRECTORY_FUNCTIONS,
     IS_DORMANT_FUNCTION,
     NO_PLACE,
     NO_PLACE_ADVICE,
     ExtractTools,
 )
-from requorum.runtimes.registry import runtime_of
+from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.remote import harmless
+from requorum.remote.answers import parse_answer
 
 _PURPOSE = "tests data before a recovery or a restore uses it"
 
@@ -58,7 +58,7 @@ start_sandbox() {{
 {_start_sandbox(facts)}
 }}
 set -- {shlex.join(arguments)}
-{shell_script("engine/requirements/trials.sh")}"""
+{shell_script("hosts/survey/trials.sh")}"""
 
 
 def parse(output: str) -> dict[str, str]:

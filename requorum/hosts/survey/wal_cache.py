@@ -23,8 +23,8 @@ from typing import IO
 
 from requorum.etcd.storage.data_dir import WalScan
 from requorum.etcd.storage.wal.decode import Content, Padded, release
-from requorum.facts.state import wal_files
-from requorum.facts.state.wal_files import NO_STAMP, Header, Known
+from requorum.hosts.facts.state import wal_files
+from requorum.hosts.facts.state.wal_files import NO_STAMP, Header, Known
 from requorum.remote import Remote, RemoteError, temp_directory, transfer
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink

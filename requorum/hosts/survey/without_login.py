@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
-from requorum.changes.service import api_from_data
-from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.facts.host import HostFacts
-from requorum.facts.state import api, login
+from requorum.hosts.changes.service import api_from_data
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state import api, login
 from requorum.remote import Remote, RemoteError, harmless
 
 

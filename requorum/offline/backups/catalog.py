@@ -11,16 +11,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum import invocation
-from requorum.backups import format as backup_dir
-from requorum.backups.comparison import Comparison
-from requorum.backups.format import Backup, Folder, LocalFolder, Manifest
-from requorum.backups.stores.base import Store, StoreError
-from requorum.backups.stores.directory import DirectoryStore
-from requorum.backups.stores.s3 import S3Folder, S3Store
-from requorum.backups.stores.s3_client import NORMAL, QUICK, S3Client
-from requorum.parsing.backup_names import MANIFEST
-from requorum.parsing.location import Location
+from requorum.common import invocation
+from requorum.common.parsing.backup_names import MANIFEST
+from requorum.common.parsing.location import Location
+from requorum.offline.backups import format as backup_dir
+from requorum.offline.backups.comparison import Comparison
+from requorum.offline.backups.format import Backup, Folder, LocalFolder, Manifest
+from requorum.offline.backups.stores.base import Store, StoreError
+from requorum.offline.backups.stores.directory import DirectoryStore
+from requorum.offline.backups.stores.s3 import S3Folder, S3Store
+from requorum.offline.backups.stores.s3_client import NORMAL, QUICK, S3Client
 
 _MOVE_IT = "It may be the only copy of that data. Delete it only if you no longer need the data."
 _BROKEN_HISTORY = (

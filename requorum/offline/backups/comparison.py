@@ -15,15 +15,15 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cache
 
-from requorum.audit.text import plural
-from requorum.backups.database_file import FileImage
-from requorum.backups.format import Backup, LastWrites
-from requorum.backups.key_store import KeyValue
-from requorum.backups.landmarks import describe_key, read_landmarks
-from requorum.backups.last_writes import find_traces, has_missed_write, read_last_writes
+from requorum.common.parsing.backup_names import SNAPSHOT
+from requorum.common.text import plural
 from requorum.etcd.storage.backend import read_records, revision_of, serve_image
 from requorum.etcd.storage.errors import DataError
-from requorum.parsing.backup_names import SNAPSHOT
+from requorum.offline.backups.database_file import FileImage
+from requorum.offline.backups.format import Backup, LastWrites
+from requorum.offline.backups.key_store import KeyValue
+from requorum.offline.backups.landmarks import describe_key, read_landmarks
+from requorum.offline.backups.last_writes import find_traces, has_missed_write, read_last_writes
 from requorum.remote import RemoteError
 
 Get = Callable[[Sequence[str]], str]

@@ -12,9 +12,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO, Literal, NamedTuple
 
-from requorum import progress
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.key_store import SnapshotStore, Verified, explaining_disk_errors
+from requorum.common import progress
 from requorum.etcd.storage.backend import Db, find_buckets, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, Item, has_both_metas, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image, scan
@@ -23,6 +21,8 @@ from requorum.etcd.storage.key_sizes import SizeTable
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.store_check import BrokenHistoryError
 from requorum.etcd.storage.usage import Space, Usage, compute_usage
+from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES
+from requorum.offline.backups.key_store import SnapshotStore, Verified, explaining_disk_errors
 
 NO_META = "Both meta pages of the database are unreadable."
 _CHUNK = 4 << 20

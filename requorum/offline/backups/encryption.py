@@ -20,7 +20,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import IO, Any
 
-from requorum.backups.file_types import format_of
+from requorum.offline.backups.file_types import format_of
 
 BLOCK = 1 << 20
 _PIPE_BYTES = BLOCK if sys.platform == "linux" else -1

@@ -23,8 +23,8 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from requorum.audit.decoding import decode
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
-from requorum.parsing.location import Location
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import Location
 
 KIND = "requorum-backup"
 FORMAT = 1

@@ -14,7 +14,7 @@ from itertools import chain, compress, takewhile
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.backend import find_buckets, read_buckets, read_image, revision_of, user_key
 from requorum.etcd.storage.bolt_check import PageCheck
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, Page, newest_meta

@@ -9,11 +9,11 @@ from __future__ import annotations
 import hashlib
 from pathlib import Path
 
-from requorum.backups.database_file import FileImage
-from requorum.backups.format import Landmarks
-from requorum.backups.key_store import SnapshotStore
 from requorum.etcd.storage.backend import user_key
 from requorum.etcd.storage.protobuf import as_varint, varint
+from requorum.offline.backups.database_file import FileImage
+from requorum.offline.backups.format import Landmarks
+from requorum.offline.backups.key_store import SnapshotStore
 
 COUNT = 512
 """About so many keys are described."""

@@ -11,10 +11,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.backups.database_file import FileImage
-from requorum.backups.format import LastWrites, Write
-from requorum.backups.key_store import KeyValue, SnapshotStore
-from requorum.backups.landmarks import describe_key, read_creation
+from requorum.offline.backups.database_file import FileImage
+from requorum.offline.backups.format import LastWrites, Write
+from requorum.offline.backups.key_store import KeyValue, SnapshotStore
+from requorum.offline.backups.landmarks import describe_key, read_creation
 
 COUNT = 128
 """So many writes are described."""

@@ -14,17 +14,17 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
-from requorum import progress
-from requorum.backups.encryption import DamagedError, IdentityError, decrypt, load_identities
-from requorum.backups.format import Backup, BackupError, Folder, read_backup
-from requorum.backups.snapshot_file import ANOTHER_COPY, SnapshotError, unreadable
-from requorum.backups.stores.base import StoreError
-from requorum.backups.unpack import require_within_limit
-from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
-from requorum.parsing.location import Location
-from requorum.parsing.utf8 import printable
-from requorum.problems import Problem
-from requorum.request import KEY_FILE
+from requorum.common import progress
+from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import Location
+from requorum.common.parsing.utf8 import printable
+from requorum.common.problems import Problem
+from requorum.common.request import KEY_FILE
+from requorum.offline.backups.encryption import DamagedError, IdentityError, decrypt, load_identities
+from requorum.offline.backups.format import Backup, BackupError, Folder, read_backup
+from requorum.offline.backups.snapshot_file import ANOTHER_COPY, SnapshotError, unreadable
+from requorum.offline.backups.stores.base import StoreError
+from requorum.offline.backups.unpack import require_within_limit
 
 AGE_MAGIC = b"age-encryption.org/"
 _BLOCK = 1 << 20

@@ -8,17 +8,17 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import cast
 
-from requorum import invocation
-from requorum.backups.database_file import NO_META, Database, inspect_database
-from requorum.backups.database_file import FileImage as FileImage
-from requorum.backups.database_file import hash_image as hash_image
-from requorum.backups.key_store import SnapshotStore
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Value, read_db, serve_image
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
-from requorum.problems import Problem
+from requorum.offline.backups.database_file import NO_META, Database, inspect_database
+from requorum.offline.backups.database_file import FileImage as FileImage
+from requorum.offline.backups.database_file import hash_image as hash_image
+from requorum.offline.backups.key_store import SnapshotStore
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."
 _SALVAGE = "Its keys are readable. `requorum salvage` writes them to a new snapshot."

@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 from threading import Event
 
-from requorum import progress
-from requorum.backups.encryption import BLOCK, encrypted_blocks
-from requorum.backups.format import Backup, Manifest
-from requorum.backups.stores.base import NewBackup, Writer
-from requorum.parsing.backup_names import ENCRYPTED
+from requorum.common import progress
+from requorum.common.parsing.backup_names import ENCRYPTED
+from requorum.offline.backups.encryption import BLOCK, encrypted_blocks
+from requorum.offline.backups.format import Backup, Manifest
+from requorum.offline.backups.stores.base import NewBackup, Writer
 from requorum.remote import temp_directory
 
 _REASON_WITHHELD = "The output of `requorum backup` gave the reason."

@@ -22,17 +22,17 @@ from pathlib import Path, PurePosixPath
 from types import ModuleType
 from typing import IO, Any
 
-from requorum import progress
-from requorum.backups.encryption import ZSTD
-from requorum.backups.file_types import DATABASE, format_of
-from requorum.backups.snapshot_file import SOURCES, FileImage, SnapshotError, damaged, read_file, unreadable
+from requorum.common import progress
+from requorum.common.parsing.backup_names import SUMS
+from requorum.common.parsing.utf8 import printable
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.parsing.backup_names import SUMS
-from requorum.parsing.utf8 import printable
-from requorum.problems import Problem
+from requorum.offline.backups.encryption import ZSTD
+from requorum.offline.backups.file_types import DATABASE, format_of
+from requorum.offline.backups.snapshot_file import SOURCES, FileImage, SnapshotError, damaged, read_file, unreadable
 
 MAX_BYTES = 32 << 30
 """The most that a file may unpack to. It is four times the largest database that etcd recommends."""

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from itertools import count, groupby
 
-from requorum.diagnosis.messages.situations import ROUTINE, SITUATIONS, Sign, Situation
-from requorum.facts.state.service_log import quote_line
+from requorum.hosts.facts.state.service_log import quote_line
+from requorum.offline.logs.situations import ROUTINE, SITUATIONS, Sign, Situation
 
 _LETTERS = string.ascii_letters + "\n"
 _LOWER_CASE_OR_SPACE = bytes(ord(chr(byte).lower() if chr(byte) in _LETTERS else " ") for byte in range(256))

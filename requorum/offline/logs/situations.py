@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.facts.machine.disk import FULL_DISK_ERRORS
-from requorum.parsing import etcd_messages as messages
+from requorum.common.parsing import etcd_messages as messages
+from requorum.remote.probes.disk import FULL_DISK_ERRORS
 
 Sign = str | tuple[str, ...]
 """A phrase, or several that must all be in one line. Only whole words count, and not their case or punctuation."""

@@ -6,9 +6,9 @@ import posixpath
 import textwrap
 from collections.abc import Sequence
 
-from requorum import bundle
-from requorum.diagnosis.messages.scan import Finding
-from requorum.diagnosis.messages.situations import PLAN, Situation
+from requorum.common import bundle
+from requorum.offline.logs.scan import Finding
+from requorum.offline.logs.situations import PLAN, Situation
 
 NOTHING = "Requorum recognizes no current fault in this text. That does not show that etcd is healthy."
 _INVENTORY = """\

@@ -9,10 +9,10 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
-from requorum import invocation
-from requorum.decisions import Decisions
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.request import UndeleteRequest, identity_arguments
 from requorum.etcd.snapshot import RESCUE
-from requorum.request import UndeleteRequest, identity_arguments
 
 
 def is_argument(key: bytes) -> bool:

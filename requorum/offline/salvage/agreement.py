@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from itertools import chain, combinations, groupby, islice, permutations, repeat
 from operator import eq
 
-from requorum import progress
-from requorum.audit.text import plural
-from requorum.backups.key_store import KeyValue, SnapshotStore
+from requorum.common import progress
+from requorum.common.parsing.utf8 import printable
+from requorum.common.text import plural
 from requorum.etcd.storage.bolt_reader import Image
-from requorum.parsing.utf8 import printable
+from requorum.offline.backups.key_store import KeyValue, SnapshotStore
 
 _LIMIT, _SHOWN = 50_000, 10
 """How many differing keys are collected for each pair of databases, and how many a sentence names."""

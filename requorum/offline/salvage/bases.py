@@ -7,11 +7,11 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.snapshot_file import as_clause, describe, open_database, read_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Db
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES
+from requorum.offline.backups.snapshot_file import as_clause, describe, open_database, read_file
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 
 
 @dataclass(frozen=True)

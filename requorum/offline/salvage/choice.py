@@ -6,12 +6,12 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from requorum.audit.text import plural
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.problems import Problem
-from requorum.salvage.inputs import Input
-from requorum.salvage.inspection.histories import Histories, History
-from requorum.salvage.inspection.member import Inspection, inspect_input
+from requorum.common.problems import Problem
+from requorum.common.text import plural
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.inspection.histories import Histories, History
+from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 
 SEVERAL_HISTORIES = (
     "Some of this data may be from another cluster, or from a history that a restore has replaced. "

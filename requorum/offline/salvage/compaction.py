@@ -8,13 +8,13 @@ from __future__ import annotations
 from itertools import zip_longest
 from pathlib import Path
 
-from requorum import progress
-from requorum.backups.snapshot_file import damaged, open_store, read_file
+from requorum.common import progress
 from requorum.etcd.snapshot import Snapshot
+from requorum.offline.backups.snapshot_file import damaged, open_store, read_file
+from requorum.offline.salvage.local_etcd import LocalSandbox
+from requorum.offline.salvage.output import OutputError, write_output
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote import temp_directory
-from requorum.salvage.local_etcd import LocalSandbox
-from requorum.salvage.output import OutputError, write_output
-from requorum.salvage.rescue.bolt_writer import write_database
 
 
 def compact_snapshot(snapshot: Snapshot, sandbox: LocalSandbox) -> Snapshot:

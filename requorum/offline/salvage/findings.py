@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from requorum.audit.text import plural
-from requorum.diagnosis.wording import lines
+from requorum.common.problems import Problem
+from requorum.common.text import plural
 from requorum.etcd.storage.membership import quorum_of
-from requorum.problems import Problem
-from requorum.salvage.advice import RECOVERY, Advice
-from requorum.salvage.bases import Base, Member
-from requorum.salvage.reach import Reach, shares_members
-from requorum.salvage.voters import Voters
-from requorum.salvage.wals import ClusterLog, Wal
+from requorum.hosts.diagnosis.wording import lines
+from requorum.offline.salvage.advice import RECOVERY, Advice
+from requorum.offline.salvage.bases import Base, Member
+from requorum.offline.salvage.reach import Reach, shares_members
+from requorum.offline.salvage.voters import Voters
+from requorum.offline.salvage.wals import ClusterLog, Wal
 
 OLD_COPY = "This revision comes from an old copy of the data. All writes since that copy was made are discarded."
 _OFFERED = 4

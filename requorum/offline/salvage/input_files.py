@@ -16,11 +16,9 @@ from dataclasses import dataclass, field, replace
 from mmap import ACCESS_READ
 from pathlib import Path
 
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, format_of
-from requorum.backups.format import MAX_MANIFEST_BYTES, BackupError, DamagedManifestError, LocalFolder, parse_manifest
-from requorum.backups.plain_copy import AGE_MAGIC, copy_plain, reading
-from requorum.backups.snapshot_file import FileImage, SnapshotError, hash_image
-from requorum.backups.unpack import MAX_ENTRIES, Unpacker, Usage, not_unpacked, require_within_limit
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.parsing.utf8 import printable
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import find_buckets
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image
@@ -28,9 +26,17 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.etcd.storage.wal.log import NAME as WAL_NAME
 from requorum.etcd.storage.wal.remains import REPAIRED
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
-from requorum.parsing.utf8 import printable
-from requorum.problems import Problem
+from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, format_of
+from requorum.offline.backups.format import (
+    MAX_MANIFEST_BYTES,
+    BackupError,
+    DamagedManifestError,
+    LocalFolder,
+    parse_manifest,
+)
+from requorum.offline.backups.plain_copy import AGE_MAGIC, copy_plain, reading
+from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, hash_image
+from requorum.offline.backups.unpack import MAX_ENTRIES, Unpacker, Usage, not_unpacked, require_within_limit
 
 EXPECTED = "Give a data directory, a database, a snapshot, a backup, or an archive of these."
 _SNAP_NAME = re.compile(r"[0-9a-f]{16}(-[0-9a-f]{16}\.snap|\.snap\.db)")

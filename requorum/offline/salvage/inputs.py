@@ -13,13 +13,13 @@ from itertools import count
 from pathlib import Path
 from typing import Literal
 
-from requorum.backups.database_file import FileImage, has_checksum
-from requorum.backups.plain_copy import reading
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.parsing.backup_names import MANIFEST
-from requorum.parsing.utf8 import printable
-from requorum.problems import Problem
-from requorum.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
+from requorum.common.parsing.backup_names import MANIFEST
+from requorum.common.parsing.utf8 import printable
+from requorum.common.problems import Problem
+from requorum.offline.backups.database_file import FileImage, has_checksum
+from requorum.offline.backups.plain_copy import reading
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
 
 Kind = Literal["member", "database", "snapshot", "backup"]
 

@@ -6,15 +6,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 
-from requorum.backups.snapshot_file import SnapshotError, unreadable
+from requorum.common.problems import Problem
+from requorum.common.rescued import Rescued
 from requorum.etcd.storage.errors import DataError
-from requorum.problems import Problem
-from requorum.rescued import Rescued
-from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Base
-from requorum.salvage.provider import Provider
-from requorum.salvage.rescue.plan import plan_rescue
-from requorum.salvage.rescue.result import Database, Rescue
+from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.bases import Base
+from requorum.offline.salvage.provider import Provider
+from requorum.offline.salvage.rescue.plan import plan_rescue
+from requorum.offline.salvage.rescue.result import Database, Rescue
 
 _BACKUPS = 2
 """How many of the newest backups are fetched to fill holes."""

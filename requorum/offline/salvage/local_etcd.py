@@ -18,18 +18,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from requorum import progress
-from requorum.backups.file_types import BLOCK
-from requorum.backups.snapshot_file import SnapshotError, read_local
-from requorum.changes import sandbox
+from requorum.common import progress
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
-from requorum.problems import Problem
+from requorum.hosts.changes import sandbox
+from requorum.offline.backups.file_types import BLOCK
+from requorum.offline.backups.snapshot_file import SnapshotError, read_local
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.sandbox import FLAGS, OF_ONE_BASE, ReplayError, Sandbox
 from requorum.remote import temp_directory
-from requorum.salvage.advice import Advice
-from requorum.salvage.sandbox import FLAGS, OF_ONE_BASE, ReplayError, Sandbox
 
 _PEERS = {name: f"unix://{name}:0" for name in PEERS}
 """etcd takes `HOST:PORT` as the name of a socket in its working directory."""

@@ -14,10 +14,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
-from requorum import progress
-from requorum.backups.file_types import BLOCK
+from requorum.common import progress
 from requorum.etcd.snapshot import Snapshot
-from requorum.salvage.inputs import Input
+from requorum.offline.backups.file_types import BLOCK
+from requorum.offline.salvage.inputs import Input
 
 _CHUNK = 4 << 20
 

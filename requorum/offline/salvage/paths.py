@@ -11,7 +11,6 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db, read_record
@@ -20,13 +19,14 @@ from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
 from requorum.etcd.storage.writer import read_snapshot_version
 from requorum.etcd.versions import release_of
+from requorum.offline.backups.snapshot_file import read_local, unreadable
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.bases import Base, Bases, Member
+from requorum.offline.salvage.input_files import map_segment
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.voters import Voters, read_voters
+from requorum.offline.salvage.wals import ClusterLog, Wal, Wals
 from requorum.remote.temp_dir import is_temporary
-from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Base, Bases, Member
-from requorum.salvage.input_files import map_segment
-from requorum.salvage.inputs import Input
-from requorum.salvage.voters import Voters, read_voters
-from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 
 class PathProvider:

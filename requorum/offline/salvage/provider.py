@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Bases, Member
-from requorum.salvage.voters import Voters
-from requorum.salvage.wals import ClusterLog, Wals
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.bases import Bases, Member
+from requorum.offline.salvage.voters import Voters
+from requorum.offline.salvage.wals import ClusterLog, Wals
 
 
 class Provider(Protocol):

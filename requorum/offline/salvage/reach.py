@@ -11,14 +11,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from requorum import progress
-from requorum.backups.snapshot_file import FileImage, unreadable
+from requorum.common import progress
 from requorum.etcd.storage.ancestry import has_bumped_request, is_bumped, is_produced_by
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.timeline import Timeline, read_timeline
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.salvage.bases import Base, Bases
-from requorum.salvage.wals import Wal, Wals
+from requorum.offline.backups.snapshot_file import FileImage, unreadable
+from requorum.offline.salvage.bases import Base, Bases
+from requorum.offline.salvage.wals import Wal, Wals
 
 
 @dataclass(frozen=True)

@@ -8,12 +8,10 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum.audit.text import plural, size
-from requorum.backups.snapshot_file import SnapshotError, read_local
-from requorum.consent import Consent, LossKind
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
-from requorum.diagnosis.wording import command, lines
+from requorum.common.consent import Consent, LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
+from requorum.common.text import plural, size
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
@@ -21,16 +19,18 @@ from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.detach import plan_emptying
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
-from requorum.problems import Problem
-from requorum.salvage.advice import Advice
-from requorum.salvage.compaction import write_compacted
-from requorum.salvage.inputs import Input
-from requorum.salvage.inspection.member import find_start_damage
-from requorum.salvage.last_resort import summarize
-from requorum.salvage.local_etcd import LocalSandbox, edit_file
-from requorum.salvage.paths import PathProvider
-from requorum.salvage.sandbox import OF_ONE_BASE, require
-from requorum.salvage.sources import Replay, Sources, find_writer
+from requorum.hosts.diagnosis.preflight.capacity import has_room, suggest_quota
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.offline.backups.snapshot_file import SnapshotError, read_local
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.compaction import write_compacted
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.inspection.member import find_start_damage
+from requorum.offline.salvage.last_resort import summarize
+from requorum.offline.salvage.local_etcd import LocalSandbox, edit_file
+from requorum.offline.salvage.paths import PathProvider
+from requorum.offline.salvage.sandbox import OF_ONE_BASE, require
+from requorum.offline.salvage.sources import Replay, Sources, find_writer
 
 
 @contextmanager

@@ -5,12 +5,12 @@ from __future__ import annotations
 from itertools import takewhile
 from pathlib import Path
 
-from requorum import progress
-from requorum.backups.snapshot_file import FileImage, open_store
+from requorum.common import progress
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_buckets, revision_of
 from requorum.etcd.storage.protobuf import encode
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.backups.snapshot_file import FileImage, open_store
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 
 LEASE_SECONDS = 300
 """The TTL of a lease that had ended. Its owner may be gone, so its locks must not last long."""

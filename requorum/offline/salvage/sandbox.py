@@ -13,17 +13,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO
 
-from requorum import progress
-from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
+from requorum.common import progress
+from requorum.common.problems import BUG_REPORT, Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Entry, entries_above
 from requorum.etcd.storage.wal.sandbox_log import SandboxLog
 from requorum.etcd.versions import release_of
-from requorum.problems import BUG_REPORT, Problem
+from requorum.offline.backups.snapshot_file import SnapshotError, read_file, read_local
+from requorum.offline.salvage.advice import Advice
 from requorum.remote.recording import recorded_errors
-from requorum.salvage.advice import Advice
 
 RESULT = "replayed.db"
 FLAGS = "--quota-backend-bytes=-1 --heartbeat-interval 100 --election-timeout 600"

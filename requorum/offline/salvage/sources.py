@@ -14,8 +14,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
-from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
-from requorum.diagnosis.wording import command, lines
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.deletions import group_deletions
 from requorum.etcd.storage.errors import DataError
@@ -24,17 +23,18 @@ from requorum.etcd.storage.wal.fork import find_writes
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.storage.writer import read_releases
 from requorum.etcd.versions import OLDEST, release_of, shown
-from requorum.facts.shell import PROBE
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.shell import PROBE
+from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file
+from requorum.offline.salvage import findings, last_resort, rewind
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.bases import Base
+from requorum.offline.salvage.provider import Provider
+from requorum.offline.salvage.reach import Linker, Reach, may_continue, shares_members
+from requorum.offline.salvage.rescue.result import Rescue
+from requorum.offline.salvage.vote import Vote
+from requorum.offline.salvage.wals import ClusterLog
 from requorum.remote import LocalDiskFullError, temp_directory
-from requorum.salvage import findings, last_resort, rewind
-from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Base
-from requorum.salvage.provider import Provider
-from requorum.salvage.reach import Linker, Reach, may_continue, shares_members
-from requorum.salvage.rescue.result import Rescue
-from requorum.salvage.vote import Vote
-from requorum.salvage.wals import ClusterLog
 
 _WITHOUT_BASE = ("nothing-to-replay", "wal-gap", "wal-other-history")
 """The refusals that a rescue may overcome."""

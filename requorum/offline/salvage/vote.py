@@ -5,17 +5,17 @@ from __future__ import annotations
 from contextlib import ExitStack, suppress
 from itertools import combinations
 
-from requorum.backups.snapshot_file import FileImage, SnapshotError, unreadable
-from requorum.diagnosis.wording import command, lines
+from requorum.common.problems import Problem
 from requorum.etcd.storage.ancestry import is_produced_by
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.problems import Problem
-from requorum.salvage.agreement import Copy, Disagreement, compare_keys
-from requorum.salvage.bases import Base, Member
-from requorum.salvage.choice import SEVERAL_HISTORIES
-from requorum.salvage.provider import Provider
-from requorum.salvage.reach import may_continue
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, unreadable
+from requorum.offline.salvage.agreement import Copy, Disagreement, compare_keys
+from requorum.offline.salvage.bases import Base, Member
+from requorum.offline.salvage.choice import SEVERAL_HISTORIES
+from requorum.offline.salvage.provider import Provider
+from requorum.offline.salvage.reach import may_continue
 
 
 class Vote:

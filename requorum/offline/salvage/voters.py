@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.storage.membership import bootstrap_entries, membership, voter_ids_of
 from requorum.etcd.storage.raft_snapshot import ConfState
-from requorum.salvage.wals import ClusterLog, Wal
+from requorum.offline.salvage.wals import ClusterLog, Wal
 
 
 @dataclass(frozen=True)

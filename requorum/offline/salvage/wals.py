@@ -13,7 +13,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.remains import Remains, read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.salvage.bases import Member
+from requorum.offline.salvage.bases import Member
 
 _STRETCHES = 20
 """How many stretches are used at each end of a WAL that is damaged in more places than that."""

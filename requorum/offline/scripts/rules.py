@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from shlex import quote
 
-from requorum.engine.launcher_scripts.shell import Effects, FileTest, MemberChange, Removal
-from requorum.etcd.config.observed import DELETION_NOTE, FENCE_NAME
-from requorum.facts.machine.system import ASIDE_PREFIX
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.facts.machine.system import ASIDE_PREFIX
+from requorum.hosts.launchers.facts.observed import DELETION_NOTE, FENCE_NAME
+from requorum.offline.scripts.shell import Effects, FileTest, MemberChange, Removal
 
 CODE = "launcher-deletes-data"
 MEMBERS_CODE = "entry-script-changes-members"

@@ -15,10 +15,10 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from operator import eq, ge, gt, le, lt, ne
 
-from requorum.engine.launcher_scripts import syntax
 from requorum.etcd.config.command import ETCD_PROGRAM
 from requorum.etcd.config.shell import EXPANSION, SHELLS, Truth
 from requorum.etcd.config.traced import UNKNOWN
+from requorum.offline.scripts import syntax
 
 UNSET = "\1"
 """The value of a variable that nothing is known to set. A test takes it for empty, and a path for unknown."""

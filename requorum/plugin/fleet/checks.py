@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 from _pytest.config import create_terminal_writer
 
-from requorum.audit.text import plural, visible
+from requorum.common.progress import WARNING_LABEL
+from requorum.common.text import plural, visible
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.evidence import RENDERERS
 from requorum.plugin.fleet import output
@@ -24,7 +25,6 @@ from requorum.plugin.fleet.forks import Forks
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, UNCHANGED
 from requorum.plugin.output.layout import WIDTH, labelled, wrap
 from requorum.plugin.state import RUN
-from requorum.progress import WARNING_LABEL
 from requorum.remote import jump_queue
 
 _OUTPUT, _FINDINGS, _JUNIT = "output.txt", "findings.pickle", "junit.xml"

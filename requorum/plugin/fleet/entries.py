@@ -10,14 +10,14 @@ import pytest
 
 from requorum.audit.integrity.seal import REPORT
 from requorum.audit.journal.file import JournalError
-from requorum.engine.base_run import BaseRun
-from requorum.engine.survey.cluster_status import ClusterStatus
 from requorum.inventory import Inventory, InventoryError, load
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import INTERRUPTED, tally
 from requorum.plugin.output.layout import flatten
 from requorum.remote.credentials import CredentialsError, current
 from requorum.remote.etcd_login import collect_passwords
+from requorum.run.base_run import BaseRun
+from requorum.run.cluster_status import ClusterStatus
 
 SUFFIXES = (".yaml", ".yml")
 

@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
+from requorum.common.problems import Problem
 from requorum.plugin.output.layout import grouped, unique
 from requorum.plugin.steps.failure import Failure
-from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL
 
 _INCIDENTAL = re.compile(

@@ -8,10 +8,11 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from requorum import invocation
 from requorum.audit.journal.legacy import NOT_ASKED
 from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
-from requorum.engine.base_run import BaseRun
+from requorum.common import invocation
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.consequences import NOT_BINDING
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.pytest_output import uncaptured
@@ -20,9 +21,8 @@ from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.signals import STOP_SIGNALS
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
-from requorum.procedures.base import Item
-from requorum.procedures.consequences import NOT_BINDING
 from requorum.remote.errors import AdvisedError
+from requorum.run.base_run import BaseRun
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""

@@ -6,18 +6,18 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from requorum import invocation
-from requorum.audit.text import plural, visible
+from requorum.common import invocation
+from requorum.common.request import UndeleteRequest, quote_key
+from requorum.common.text import plural, visible
 from requorum.etcd.storage.deletions import DeletionGroup, common_prefix, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.etcd.storage.undelete_choice import choose, find_strangers
-from requorum.facts.shell import PROBE
+from requorum.hosts.facts.shell import PROBE
+from requorum.offline.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
-from requorum.request import UndeleteRequest, quote_key
-from requorum.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 
 if TYPE_CHECKING:
-    from requorum.salvage.reach import Reach
+    from requorum.offline.salvage.reach import Reach
 
 _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "

@@ -9,12 +9,12 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from requorum import invocation
 from requorum.audit.journal.records import Ended, PlannedStep
 from requorum.audit.report.terms import RECOVERY, Terms
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.wording import Routine
-from requorum.engine.base_run import BaseRun
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.wording import Routine
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
 from requorum.plugin.output.alike import merge_advice, merge_problems
@@ -22,7 +22,7 @@ from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, grouped,
 from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.steps.failure import EFFECTS, Failure
-from requorum.problems import Problem
+from requorum.run.base_run import BaseRun
 
 _DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 _TONES = {

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from requorum import progress
 from requorum.audit.progress_display import ProgressDisplay
+from requorum.common import progress
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController

@@ -10,9 +10,9 @@ from collections.abc import Callable
 import pytest
 from _pytest.config import create_terminal_writer
 
-from requorum import invocation
 from requorum.audit.progress_display import ProgressDisplay
-from requorum.audit.text import visible
+from requorum.common import invocation
+from requorum.common.text import visible
 from requorum.plugin.output.layout import flatten, set_width
 from requorum.plugin.output.progress_hooks import ProgressHooks
 

@@ -26,9 +26,9 @@ from requorum.audit.journal.records import (
     StepEnded,
     WaitBegan,
 )
-from requorum.audit.text import plural, title_of
-from requorum.audit.times import between
-from requorum.engine.roles import CONTROL_NODE
+from requorum.common.text import plural, title_of
+from requorum.common.times import between
+from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.plugin.output.layout import (
     LABEL_WIDTH,
     WIDTH,

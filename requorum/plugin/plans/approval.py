@@ -14,14 +14,14 @@ from typing import Literal, NoReturn
 
 import pytest
 
-from requorum import __version__, invocation
+from requorum import __version__
 from requorum.audit import plan_file
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import PlanRecorded
 from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import Plan, PlanFileError
-from requorum.audit.text import plural
-from requorum.engine.base_run import BaseRun
+from requorum.common import invocation
+from requorum.common.text import plural
 from requorum.inventory import Inventory
 from requorum.plugin import options
 from requorum.plugin.cluster import cluster_of
@@ -33,6 +33,7 @@ from requorum.plugin.plans.basis import hash_site_files, placeholders_of, simula
 from requorum.plugin.plans.simulation import SimulationError, simulate
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.collection import SiteCollection
+from requorum.run.base_run import BaseRun
 
 _WITHOUT = "To go on without an approved plan, omit --plan-file."
 

@@ -8,14 +8,14 @@ from collections.abc import Iterable, Sequence
 
 from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, Record
 from requorum.audit.plan_file import RECOVERY, REPORTS, Basis, PlannedChange, stable_text
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.base_run import BaseRun
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.site.collection import SiteCollection
-from requorum.procedures.registry import Procedures
+from requorum.run.base_run import BaseRun
 
 MEMBER, FENCED, REJOINS, STALE = "member", "fenced", "rejoins", "stale data"
 """Roles in a plan file."""

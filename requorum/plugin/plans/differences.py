@@ -8,13 +8,13 @@ from collections.abc import Iterator, Sequence
 
 from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
-from requorum.decisions import Decisions
-from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.roles import Role
+from requorum.common.decisions import Decisions
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.procedures.repair import REPAIR_ROLE
+from requorum.hosts.recovery.roles import Role
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.plans.basis import FENCED, REJOINS, STALE
-from requorum.procedures.repair import REPAIR_ROLE
+from requorum.run.loss import JOIN_ROLLBACK_LOSS
 
 _BEFORE_MARKER = "test_fence_stale_member["
 """The one step that changes a host before the marker is written. If it was interrupted, less of it is left to do."""

@@ -22,7 +22,7 @@ from requorum.plugin import passwords
 from requorum.plugin.output.pytest_output import uncaptured
 
 if TYPE_CHECKING:
-    from requorum.engine.base_run import BaseRun
+    from requorum.run.base_run import BaseRun
 
 _VARIABLE = "_REQUORUM_SIMULATION"
 """In the child, the path of its journal. The run comes on standard input, because its survey contains secrets."""

@@ -16,13 +16,13 @@ from functools import partial
 
 import pytest
 
-from requorum.engine.base_run import BaseRun
+from requorum.common.threads import start_daemon
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.fixtures import OF_A_HOST, OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
 from requorum.remote.step_local import own_step
-from requorum.threads import start_daemon
+from requorum.run.base_run import BaseRun
 
 _OF_A_HOST = frozenset({"host", *OF_A_HOST})
 _KNOWN_PLUGINS = ("_pytest", "requorum", "xdist", "allure_pytest")

@@ -24,11 +24,10 @@ from requorum.audit.journal.records import (
     StepEnded,
     StepOutcome,
 )
-from requorum.audit.text import visible
-from requorum.changes.executor import OrphanedError
-from requorum.decisions import Decisions
-from requorum.engine.base_run import BaseRun
-from requorum.engine.roles import CONTROL_NODE
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.common.text import visible
+from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.plugin import options
 from requorum.plugin.cluster import IMPLEMENTATIONS, ManagedCluster, cluster_of
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
@@ -55,8 +54,9 @@ from requorum.plugin.steps.step import (
     journal_failure,
     set_current_step,
 )
-from requorum.problems import Evidence, Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.run.base_run import BaseRun
+from requorum.run.executor import OrphanedError
 
 _FAILURE = "requorum_failure"
 """The attribute of a report that carries its `Failure` as plain data, which xdist can send to the controller."""

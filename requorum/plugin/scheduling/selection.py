@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.text import plural
-from requorum.engine.emptied.joiners import find_late_hosts
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.engine.survey.coverage import missing_quorum, unreadable_hosts
+from requorum.common.text import plural
+from requorum.hosts.plugin import readiness
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.recovery.joins.emptied import find_late_hosts
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.coverage import missing_quorum, unreadable_hosts
 from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
-from requorum.plugin.scheduling import readiness
 from requorum.plugin.site import fixtures
 from requorum.plugin.site.nodes import site_of
 from requorum.plugin.steps.definition import Step
-from requorum.procedures.registry import Procedures
 
 _SKIPPING = ("skip", "skipif", "xfail")
 """The marks with which a plugin can keep a step from running."""

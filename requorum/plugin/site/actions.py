@@ -18,11 +18,11 @@ from pathlib import Path, PurePath
 from types import FrameType
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
-from requorum.changes.executor import OrphanedError
-from requorum.engine.base_run import BaseRun
-from requorum.engine.host import Host
+from requorum.hosts.recovery.host import Host
 from requorum.plugin.site.errors import is_site_file
 from requorum.remote.redact import redact
+from requorum.run.base_run import BaseRun
+from requorum.run.executor import OrphanedError
 
 _COMMAND_POSITION = {"run": 0, "run_test": 0, "check_output": 0, "run_expect": 1}
 """The methods of `host` that run a command, and which argument the command is."""

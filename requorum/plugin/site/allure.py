@@ -15,11 +15,11 @@ from allure_commons.types import AttachmentType
 
 from requorum.audit.journal.file import JournalError
 from requorum.audit.journal.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
-from requorum.engine.base_run import BaseRun
 from requorum.plugin.scheduling.runner import host_of, step_id
 from requorum.plugin.site.errors import SITE_ERRORS
 from requorum.plugin.steps.step import StepSkippedError
 from requorum.remote.redact import redact
+from requorum.run.base_run import BaseRun
 
 
 class AllureRecorder:

@@ -14,8 +14,8 @@ from types import ModuleType
 import pytest
 
 from requorum.audit.journal.records import Mode
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 from requorum.plugin import options
 from requorum.plugin.scheduling import selection
 from requorum.plugin.site.directories import Site, load_sites, unusable

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.engine.emptied.joiners import add_learned_joiners
-from requorum.engine.host import Host
-from requorum.facts.host import UnreachableHost
-from requorum.facts.without_member import NO_MEMBER, HostWithoutMember
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember
+from requorum.hosts.recovery.host import Host
+from requorum.hosts.recovery.joins.emptied import add_learned_joiners
 from requorum.plugin.state import run_of
 from requorum.plugin.steps.step import skip
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.roles import LocalRole, Role
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.recovery.roles import LocalRole, Role
 from requorum.plugin import ACTS, ALWAYS
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from requorum.parsing.urls import HIDDEN
-from requorum.problems import Problem
+from requorum.common.parsing.urls import HIDDEN
+from requorum.common.problems import Problem
 from requorum.remote import RemoteError
 
 _INTROSPECTION = re.compile(r"\n *\+ +(where|and) ")

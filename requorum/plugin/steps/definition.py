@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from requorum.diagnosis.verdict.names import Verdict
+from requorum.run.verdict import Verdict
 
 ATTRIBUTE = "__requorum_step__"
 """The attribute of a test function that holds its `Step`."""

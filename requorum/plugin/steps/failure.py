@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from requorum import bundle, invocation
 from requorum.audit.journal.records import Phase
+from requorum.common import bundle, invocation
+from requorum.common.problems import Problem
 from requorum.plugin.output.layout import unique, wrap
-from requorum.problems import Problem
 
 Effect = Literal["nothing changed", "state unknown", "changed, but not as required", "rolled back"]
 """What a failed step did to the hosts."""

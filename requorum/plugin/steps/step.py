@@ -13,13 +13,12 @@ import pytest
 
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
-from requorum.backups.format import sha256_of
-from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.base_run import BaseRun
-from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
-from requorum.engine.roles import CONTROL_NODE
-from requorum.facts.host import MissingFactError
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.recovery.readiness import NEEDS_LOST_QUORUM, DeferredError
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.offline.backups.format import sha256_of
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.run_hooks import hooks_of
@@ -28,11 +27,12 @@ from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, 
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
-from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 from requorum.remote.errors import LastingError
 from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
+from requorum.run.base_run import BaseRun
+from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
 
 Function = TypeVar("Function", bound=Callable[..., None])
 Rollback = Callable[[Executor], str]

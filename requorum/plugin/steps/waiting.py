@@ -12,12 +12,12 @@ from functools import partial
 from typing import TypeVar
 
 from requorum.audit.journal.records import WaitBegan
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.joins.join import read_catch_up
+from requorum.common.problems import Problem
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.joins.join import read_catch_up
 from requorum.plugin.state import on_hosts
 from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch
 from requorum.plugin.steps.step import current_step
-from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.remote.errors import LastingError
 

@@ -6,9 +6,9 @@ import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from requorum.bundle import shell_script
-from requorum.facts.deployment.offline import DISTRIBUTIONS_GUIDE
-from requorum.problems import Problem
+from requorum.common.bundle import shell_script
+from requorum.common.problems import Problem
+from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ DISTRIBUTIONS = {
     "rke2": Distribution("rke2", "RKE2", "rke2-server.service", join_port="9345", has_etcd_pod=True),
 }
 
-COMMAND = shell_script("facts/deployment/distributions.sh") + "".join(
+COMMAND = shell_script("remote/probes/distributions.sh") + "".join(
     f"trace_distribution {program} {distribution.unit}\n" for program, distribution in DISTRIBUTIONS.items()
 )
 

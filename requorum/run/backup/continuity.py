@@ -16,19 +16,19 @@ from functools import cache
 from itertools import pairwise
 from pathlib import Path
 
-from requorum import invocation
 from requorum.audit.journal.records import DISCARDED
-from requorum.audit.text import plural
-from requorum.backups.catalog import backups_location, open_backups
-from requorum.backups.comparison import Comparison, Get, Log, Result, compare
-from requorum.backups.format import Backup, Manifest, PastBump
-from requorum.diagnosis.wording import command, lines
+from requorum.common import invocation
+from requorum.common.parsing.backup_names import SNAPSHOT
+from requorum.common.parsing.location import Location
+from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.text import plural
 from requorum.etcd.identity import initial_cluster_id
-from requorum.facts.state.api import Status
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.state.api import Status
 from requorum.inventory import Inventory
-from requorum.parsing.backup_names import SNAPSHOT
-from requorum.parsing.location import Location
-from requorum.problems import REBUILD, Evidence, Problem
+from requorum.offline.backups.catalog import backups_location, open_backups
+from requorum.offline.backups.comparison import Comparison, Get, Log, Result, compare
+from requorum.offline.backups.format import Backup, Manifest, PastBump
 
 
 @dataclass(frozen=True)

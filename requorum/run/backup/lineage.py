@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from requorum.backups.format import Backup, PastBump
-from requorum.backups.key_store import KeyValue
-from requorum.backups.snapshot_file import SnapshotError, open_store, read_file
-from requorum.facts.marker import Marker, Restore
-from requorum.parsing.backup_names import SNAPSHOT
+from requorum.common.parsing.backup_names import SNAPSHOT
+from requorum.hosts.facts.marker import Marker, Restore
+from requorum.offline.backups.format import Backup, PastBump
+from requorum.offline.backups.key_store import KeyValue
+from requorum.offline.backups.snapshot_file import SnapshotError, open_store, read_file
 
 
 def find_predecessors(

@@ -5,15 +5,15 @@ from __future__ import annotations
 import shlex
 import time
 
-from requorum import invocation
-from requorum.audit.text import size
-from requorum.audit.times import age
-from requorum.backups.catalog import backups_location, open_backups
-from requorum.backups.stores.base import StoreError
+from requorum.common import invocation
+from requorum.common.parsing.backup_names import SNAPSHOT
+from requorum.common.parsing.location import Location
+from requorum.common.problems import Problem
+from requorum.common.text import size
+from requorum.common.times import age
 from requorum.inventory import Inventory
-from requorum.parsing.backup_names import SNAPSHOT
-from requorum.parsing.location import Location
-from requorum.problems import Problem
+from requorum.offline.backups.catalog import backups_location, open_backups
+from requorum.offline.backups.stores.base import StoreError
 
 CLOCK_SLACK = 300
 """How many seconds a backup's time may be in the future, since another machine may have written it."""

@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from requorum import progress
+from requorum.common import progress
+from requorum.common.problems import Problem
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.platforms.patroni.facts import NodeState
-from requorum.platforms.patroni.rules import check_election, choose_kept_keys
-from requorum.problems import Problem
+from requorum.run.patroni.facts import NodeState
+from requorum.run.patroni.rules import check_election, choose_kept_keys
 
 SETTLE_SECONDS = 15.0
 """How long a demoted primary may take to restart, and its replicas to reconnect."""

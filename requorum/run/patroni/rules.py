@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from requorum.consent import Consent, LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.wording import command, lines, rerun_with
+from requorum.common.consent import Consent, LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
 from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
-from requorum.platforms.patroni.facts import NodeState
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.wording import command, lines, rerun_with
+from requorum.run.patroni.facts import NodeState
+from requorum.run.patroni.plan import PatroniPlan
 
 _ACCEPT = flags_for(LossKind.FAILOVER)
 _BY_HAND = (

@@ -10,11 +10,12 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from requorum.diagnosis.wording import command, lines
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import is_url, parse_location
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.inventory import Inventory
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
-from requorum.parsing.location import is_url, parse_location
-from requorum.procedures.restore.snapshots.found import (
+from requorum.remote import LocalDiskFullError, Remote
+from requorum.run.snapshots.found import (
     FoundSnapshot,
     describe_snapshot,
     find_rival,
@@ -22,9 +23,8 @@ from requorum.procedures.restore.snapshots.found import (
     offer_both,
     restore_command,
 )
-from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, search_control_node, search_host
-from requorum.procedures.restore.snapshots.source import SnapshotSource
-from requorum.remote import LocalDiskFullError, Remote
+from requorum.run.snapshots.search import search_backups, search_bucket, search_control_node, search_host
+from requorum.run.snapshots.source import SnapshotSource
 
 DAMAGE_CODES = ("snapshot-damaged", "snapshot-not-a-database")
 VERIFY_SECONDS = 60

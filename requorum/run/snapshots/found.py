@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum import invocation
-from requorum.audit.text import size
-from requorum.audit.times import age
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.wording import lines
+from requorum.common import invocation
+from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.text import size
+from requorum.common.times import age
 from requorum.etcd.storage.descent import Relation, State, relate
-from requorum.problems import REBUILD, Evidence, Problem
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.wording import lines
 
 _SHOWN, _SHOWN_OTHERS = 8, 3
 _COMPARED = 8

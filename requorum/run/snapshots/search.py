@@ -16,25 +16,25 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
-from requorum import invocation
-from requorum.backups.catalog import backups_location, open_backups
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
-from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.backups.stores.base import StoreError
-from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
-from requorum.diagnosis.restores import RestorePlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.common import invocation
+from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import S3Url
+from requorum.common.threads import start_daemon
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.descent import State
 from requorum.etcd.storage.errors import DataError
+from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.procedures.restore.facts import read_state
 from requorum.inventory import Inventory
-from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
-from requorum.parsing.location import S3Url
-from requorum.procedures.restore.facts import read_state
-from requorum.procedures.restore.snapshots.found import FoundSnapshot, describe_found, with_remedy
+from requorum.offline.backups.catalog import backups_location, open_backups
+from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
+from requorum.offline.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.backups.stores.base import StoreError
+from requorum.offline.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
-from requorum.threads import start_daemon
+from requorum.run.snapshots.found import FoundSnapshot, describe_found, with_remedy
 
 READ_SECONDS = 15
 """How long the files of one directory are read. The remaining ones are listed without a revision."""

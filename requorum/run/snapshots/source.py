@@ -11,27 +11,21 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.backups.catalog import open_backups, open_folder
-from requorum.backups.format import Backup, BackupError, LocalFolder, read_backup
-from requorum.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
-from requorum.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
-from requorum.backups.unpack import is_archive, read_any, read_archive, read_newest
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import S3Url, is_url, parse_location
+from requorum.common.parsing.utf8 import printable
+from requorum.common.problems import Problem
+from requorum.common.threads import start_daemon
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
-from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
-from requorum.parsing.location import S3Url, is_url, parse_location
-from requorum.parsing.utf8 import printable
-from requorum.problems import Problem
-from requorum.procedures.restore.snapshots.found import FoundSnapshot, find_rival, list_snapshots, offer_both
-from requorum.procedures.restore.snapshots.search import (
-    describe_backup,
-    find_skipped,
-    search_control_node,
-    search_host,
-    search_runs,
-)
+from requorum.offline.backups.catalog import open_backups, open_folder
+from requorum.offline.backups.format import Backup, BackupError, LocalFolder, read_backup
+from requorum.offline.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
+from requorum.offline.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.offline.backups.unpack import is_archive, read_any, read_archive, read_newest
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.remote.watch import STALL_SECONDS, watch_read
-from requorum.threads import start_daemon
+from requorum.run.snapshots.found import FoundSnapshot, find_rival, list_snapshots, offer_both
+from requorum.run.snapshots.search import describe_backup, find_skipped, search_control_node, search_host, search_runs
 
 _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""

@@ -13,20 +13,21 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from requorum import invocation, progress
 from requorum.audit.journal.records import Noted, RepairFound
 from requorum.audit.report.terms import REPAIR
-from requorum.audit.text import size
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.changes.base import Access, Change
-from requorum.client.base import EtcdClient, Pair
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.common import invocation, progress
+from requorum.common.problems import Problem
+from requorum.common.request import UndeleteRequest, quote_key
+from requorum.common.text import size
+from requorum.etcd.api.client import EtcdClient, Pair
 from requorum.etcd.storage.usage import estimate_usage
-from requorum.facts.marker import RepairWork
-from requorum.platforms.kubernetes.pause import Pause
-from requorum.problems import Problem
-from requorum.procedures.description import Description, Item, SomeRun_co
-from requorum.procedures.undelete.changes import (
+from requorum.hosts.changes.base import Access, Change
+from requorum.hosts.clients.kubernetes.pause import Pause
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.marker import RepairWork
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.run.description import Description, Item, SomeRun_co
+from requorum.run.undelete.changes import (
     DELETED,
     ENDING,
     LEASE_ENDED,
@@ -36,10 +37,9 @@ from requorum.procedures.undelete.changes import (
     WRITTEN,
     CreateKeys,
 )
-from requorum.request import UndeleteRequest, quote_key
 
 if TYPE_CHECKING:
-    from requorum.procedures.undelete.facts import Keys, OldKeys
+    from requorum.run.undelete.facts import Keys, OldKeys
 
 NO_QUORUM = "No member responds with a quorum."
 REFUSES_WRITES = "etcd refuses writes, because of an alarm or a full quota."
@@ -174,7 +174,7 @@ class BaseUndelete(Description[SomeRun_co]):
     def _select(self, member: str, old: Keys) -> list[Problem]:
         """Decide on each old key, and return the reasons to refuse."""
         from requorum.etcd.storage.kubernetes_namespaces import select_namespace
-        from requorum.procedures.undelete.rules import judge_existing
+        from requorum.run.undelete.rules import judge_existing
 
         request, work = self._request, self._work
         now = self._old_keys.read_live(member, values=self._old_keys.may_have_objects)
@@ -267,7 +267,7 @@ class BaseUndelete(Description[SomeRun_co]):
 
     def _watch(self) -> list[Problem]:
         """Update the outcomes once the clients have had their time. Return a problem if no controller manager leads."""
-        from requorum.procedures.undelete.rules import review_keys
+        from requorum.run.undelete.rules import review_keys
 
         work, host = self._work, self.run.current_diagnosis.survivor
         with progress.task("Watch the keys", host):

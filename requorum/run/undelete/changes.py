@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 
-from requorum import progress
-from requorum.changes.base import Access, Change, ChangeFailedError
-from requorum.changes.files import WriteFile
-from requorum.client.base import EtcdClient, Pair
+from requorum.common import progress
+from requorum.etcd.api.client import EtcdClient, Pair
+from requorum.hosts.changes.base import Access, Change, ChangeFailedError
+from requorum.hosts.changes.files import WriteFile
 
 WRITTEN, EXISTS, LEASE_ENDED = "written", "keys that exist now", "keys whose lease has ended"
 TOO_LARGE = "keys that exceed the request limit"

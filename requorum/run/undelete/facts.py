@@ -7,17 +7,17 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, suppress
 
-from requorum.backups.snapshot_file import SnapshotError, open_store
-from requorum.client.base import Pair
+from requorum.common.problems import Problem
+from requorum.common.request import UndeleteRequest
+from requorum.etcd.api.client import Pair
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_order import prefix_end
 from requorum.etcd.storage.kubernetes_namespaces import is_needed
 from requorum.etcd.storage.kubernetes_order import ROOTS
 from requorum.inventory import Inventory
-from requorum.problems import Problem
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.offline.backups.snapshot_file import SnapshotError, open_store
 from requorum.remote import Remote, RemoteError
-from requorum.request import UndeleteRequest
+from requorum.run.snapshots.source import SnapshotSource
 
 Keys = dict[bytes, Pair]
 

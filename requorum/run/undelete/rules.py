@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from requorum.client.base import EtcdClient, Pair
+from requorum.etcd.api.client import EtcdClient, Pair
 from requorum.etcd.storage.kubernetes_objects import is_terminating, read_object
 from requorum.etcd.storage.kubernetes_order import ROOTS, SECRETS, split_key
-from requorum.procedures.undelete.changes import DELETED, ENDING, EXISTS, OTHER_SECRET, RETIRED, WRITTEN
+from requorum.run.undelete.changes import DELETED, ENDING, EXISTS, OTHER_SECRET, RETIRED, WRITTEN
 
 _SHORT_LIVED = (b"events", b"leases", b"jobs", b"controllerrevisions", b"endpointslices", b"services/endpoints")
 _REPLACEABLE = (b"pods", b"replicasets")

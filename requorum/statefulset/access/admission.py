@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from requorum.audit.text import size
-from requorum.diagnosis.wording import lines
+from requorum.common.text import size
+from requorum.hosts.diagnosis.wording import lines
 from requorum.statefulset.access.kubectl import Kubectl, PodRefusedError
 from requorum.statefulset.access.resources import list_choices, storage_limit, with_resources, with_storage
 from requorum.statefulset.access.retries import Backoff

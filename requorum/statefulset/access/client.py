@@ -11,8 +11,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from requorum.client.base import Creation, EtcdClient, Pair
-from requorum.client.transactions import (
+from requorum.etcd.api.client import Creation, EtcdClient, Pair
+from requorum.hosts.diagnosis.wording import lines
+from requorum.remote.transactions import (
     HIDDEN_ERROR,
     KNOWN_ERRORS,
     QUOTED_INPUT,
@@ -23,7 +24,6 @@ from requorum.client.transactions import (
     parse_pairs,
     read_failure,
 )
-from requorum.diagnosis.wording import lines
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.shell import Exchange, PodShell
 from requorum.statefulset.facts.objects import OWNER_LABEL

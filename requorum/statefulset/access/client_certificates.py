@@ -7,10 +7,10 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
-from requorum.diagnosis.preflight.clocks import Clock
-from requorum.facts.pki.ca import certificates_of
+from requorum.etcd.tls.clocks import Clock
+from requorum.hosts.facts.pki.ca import certificates_of
+from requorum.hosts.procedures.certificates.clients import describe_expired_clients
 from requorum.inventory import EtcdAuth
-from requorum.procedures.certificates.clients import describe_expired_clients
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.shell import load_script
 from requorum.statefulset.facts.certificates import PodCertificates, parse_certificates

@@ -14,10 +14,11 @@ from copy import copy
 from http import HTTPStatus
 from typing import IO
 
-from requorum.diagnosis.wording import lines
-from requorum.engine.roles import CONTROL_NODE
+from requorum.common.parsing.etcd_log import readable_log
+from requorum.common.threads import read_each
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.inventory.statefulset import Target
-from requorum.parsing.etcd_log import readable_log
 from requorum.remote import CONTROL_NODE_LABEL, CommandEnded, RemoteError, Result
 from requorum.remote.recording import recorded_command, recorded_errors, recorded_output
 from requorum.remote.redact import redact
@@ -28,7 +29,6 @@ from requorum.statefulset.access.proxy import Proxy, Response
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import OWNER_LABEL, Claim, Pod, Workload
 from requorum.statefulset.facts.settings import Json
-from requorum.threads import read_each
 
 TIMED_OUT = 124
 _POLL_SECONDS = 0.2

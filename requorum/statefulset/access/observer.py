@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
+from requorum.common.threads import map_concurrently
 from requorum.etcd.config.model import variable_of
 from requorum.etcd.config.start_log import parse_last_start
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.state.api import Member
+from requorum.hosts.facts.state.api import Member
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.pods import TemporaryPods
@@ -28,7 +29,6 @@ from requorum.statefulset.facts.objects import Pod, Workload
 from requorum.statefulset.facts.observations import PodObservation, Source, apply_patterns
 from requorum.statefulset.facts.settings import DEFAULTS, POD_IP, Json, parse_settings
 from requorum.statefulset.facts.volume import Volume
-from requorum.threads import map_concurrently
 
 _ALWAYS_READ = (*map(variable_of, DEFAULTS), "ETCD_CONFIG_FILE", "ETCD_DISASTER_RECOVERY", "ETCDCTL_ENDPOINTS")
 _SECRET_NAME = re.compile(r"\w*(PASS|SECRET|TOKEN|ACCESS_KEY|ETCDCTL_USER)", re.IGNORECASE)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from requorum.diagnosis.wording import command, lines
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.inventory.statefulset import Target
-from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.login_plugin import log_in

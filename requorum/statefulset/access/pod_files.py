@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import replace
 
+from requorum.common.threads import read_each
 from requorum.remote import RemoteError, Result
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.shell import PodShell, load_script
@@ -15,7 +16,6 @@ from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.objects import Pod
 from requorum.statefulset.facts.obstacles import is_shell_missing
 from requorum.statefulset.facts.survey import Replica, Survey
-from requorum.threads import read_each
 
 _NOT_FOUND = 127
 """A shell's exit code for a missing program."""

@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
-from requorum.diagnosis.wording import lines
+from requorum.common.threads import map_concurrently
+from requorum.hosts.diagnosis.wording import lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
 from requorum.statefulset.access import programs
@@ -25,7 +26,6 @@ from requorum.statefulset.access.whole_claims import mount_whole_claims
 from requorum.statefulset.facts.objects import PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Replica
-from requorum.threads import map_concurrently
 
 START_SECONDS = 180
 """Enough to attach a volume to another node and to pull an image."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.problems import Problem
+from requorum.common.problems import Problem
 from requorum.remote import RemoteError
 
 TO_SAVE_SNAPSHOT = ("cat", "dd", "mkdir", "rm", "sha256sum", "sleep", "stat")

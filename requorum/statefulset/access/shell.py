@@ -15,8 +15,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 
-from requorum import bundle
-from requorum.diagnosis.wording import lines
+from requorum.common import bundle
+from requorum.common.threads import start_daemon
+from requorum.hosts.diagnosis.wording import lines
 from requorum.remote import RemoteError, Result
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.result import as_text
@@ -24,7 +25,6 @@ from requorum.statefulset.access.connections import Connection
 from requorum.statefulset.access.kubectl import TIMED_OUT, Kubectl, last_error
 from requorum.statefulset.access.retries import Backoff, is_transient_exec
 from requorum.statefulset.facts.objects import CONTAINER
-from requorum.threads import start_daemon
 
 WORK_DIR = "/requorum"
 TOOLS_DIR = f"{WORK_DIR}/tools"

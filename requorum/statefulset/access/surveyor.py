@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
+from requorum.common.threads import map_concurrently, read_each
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError
 from requorum.statefulset.access import programs
@@ -20,7 +21,6 @@ from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import Pod, Workload
 from requorum.statefulset.facts.obstacles import Obstacle, is_shell_missing
 from requorum.statefulset.facts.survey import RESTORE_LIST, Fingerprint, Replica, Survey, names_of
-from requorum.threads import map_concurrently, read_each
 
 MAX_MEMBERS = 15
 _COMPARISONS = 3

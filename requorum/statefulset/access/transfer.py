@@ -17,7 +17,7 @@ from itertools import islice
 from pathlib import Path
 from typing import NoReturn
 
-from requorum import progress
+from requorum.common import progress
 from requorum.remote import CONTROL_NODE_LABEL
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.temp_dir import LocalDiskFullError

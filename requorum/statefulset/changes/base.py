@@ -6,8 +6,8 @@ from abc import abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from requorum.changes.base import Change, ChangeFailedError
-from requorum.diagnosis.wording import lines
+from requorum.hosts.changes.base import Change, ChangeFailedError
+from requorum.hosts.diagnosis.wording import lines
 from requorum.remote import RemoteError
 from requorum.remote.errors import ConnectionLostError, LastingError
 from requorum.statefulset.access.etcdctl import EtcdctlError

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from requorum import progress
-from requorum.changes.base import ChangeFailedError
+from requorum.common import progress
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal import sandbox_log
-from requorum.facts.state.api import Member, MemberList
+from requorum.hosts.changes.base import ChangeFailedError
+from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.remote import temp_directory
 from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.pods import START_SECONDS

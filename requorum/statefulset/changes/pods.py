@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from requorum.audit.journal.file import utc_now
-from requorum.changes.base import ChangeFailedError
+from requorum.common.threads import read_each
+from requorum.hosts.changes.base import ChangeFailedError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.lock import HEARTBEAT, setting
 from requorum.statefulset.access.manifests import member_pod, own_pod, parked_pod, parking_patch, placeholder_pod
@@ -18,7 +19,6 @@ from requorum.statefulset.access.pods import START_SECONDS, await_shell, remove_
 from requorum.statefulset.access.session import Session, maintenance_name
 from requorum.statefulset.changes.base import ClusterChange
 from requorum.statefulset.facts.objects import OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
-from requorum.threads import read_each
 
 WHEN_SCALED = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled"
 _LOADED = re.compile("became (leader|(pre-)?candidate)|elected leader")

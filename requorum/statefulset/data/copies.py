@@ -16,10 +16,10 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.facts.bump import V2_NODE, V2_WRITE
-from requorum.salvage.inputs import Input
-from requorum.salvage.inspection.comparison import share_history
-from requorum.salvage.inspection.member import Inspection, inspect_input
+from requorum.hosts.facts.bump import V2_NODE, V2_WRITE
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.inspection.comparison import share_history
+from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import BLOCK_SIZE, fetch_directories
 from requorum.statefulset.facts.objects import Workload

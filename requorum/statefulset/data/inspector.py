@@ -8,21 +8,22 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.decisions import Decisions
-from requorum.diagnosis.wording import as_sentence, lines
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem, RefusalError, refuse_if
+from requorum.common.request import Request
+from requorum.common.threads import read_each
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.facts.machine.disk import Room
-from requorum.platforms.patroni.elections import Prospect
-from requorum.problems import Problem, RefusalError, refuse_if
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.hosts.diagnosis.wording import as_sentence, lines
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.reading.sides import explain_failure, measure_loss
 from requorum.remote import RemoteError
+from requorum.remote.probes.disk import Room
 from requorum.remote.temp_dir import LocalDiskFullError
-from requorum.request import Request
-from requorum.salvage.inputs import Input
-from requorum.salvage.reading.sides import explain_failure, measure_loss
+from requorum.run.patroni.elections import Prospect
+from requorum.run.snapshots.source import SnapshotSource
 from requorum.statefulset.access.names import look_up_pod
 from requorum.statefulset.access.pod_files import read_certificates, read_clock
 from requorum.statefulset.access.pods import BRIEF_SECONDS, NotMountedError
@@ -43,7 +44,6 @@ from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Listing, NearbyData, Volume
 from requorum.statefulset.rules.causes import not_mounted
 from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Forecast
-from requorum.threads import read_each
 
 _FAILED_LOOKUP_SECONDS = 10
 """A lookup that has failed is tried again after this long, because the pod may have been new."""

@@ -19,7 +19,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.wal import sandbox_log
 from requorum.etcd.storage.wal.segment import crc32c
-from requorum.facts.state.api import MemberList
+from requorum.hosts.facts.state.api import MemberList
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.observations import Source
 from requorum.statefulset.facts.survey import Replica

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from requorum.backups.snapshot_file import FileImage, read_users
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.errors import DataError
@@ -15,9 +14,10 @@ from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.requests import Auth, read_request, read_sender
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import capabilities
-from requorum.facts.pki.ca import certificates_of
-from requorum.facts.state.login import ClientCertificate
+from requorum.hosts.facts.pki.ca import certificates_of
+from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
+from requorum.offline.backups.snapshot_file import FileImage, read_users
 from requorum.statefulset.access.credentials import choose_credentials
 from requorum.statefulset.access.pod_files import read_certificates
 from requorum.statefulset.access.shell import PodShell, load_script

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from posixpath import basename, dirname
 
-from requorum.diagnosis.wording import lines
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import lines
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.pod_files import search_claim
 from requorum.statefulset.access.shell import PodShell

@@ -6,19 +6,19 @@ import base64
 from collections.abc import Sequence
 from pathlib import Path
 
-from requorum import bundle
-from requorum.backups.snapshot_file import open_store
-from requorum.consent import Consent, LossKind
-from requorum.decisions import Decisions
+from requorum.common import bundle
+from requorum.common.consent import Consent, LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.removal import removal_requests
-from requorum.platforms.patroni.elections import Elections
-from requorum.platforms.patroni.facts import NodeState, is_node_url, parse_states, states_command
-from requorum.platforms.patroni.rules import cannot_remove
-from requorum.problems import Problem
-from requorum.salvage.sandbox import Sandbox
+from requorum.offline.backups.snapshot_file import open_store
+from requorum.offline.salvage.sandbox import Sandbox
+from requorum.run.patroni.elections import Elections
+from requorum.run.patroni.facts import NodeState, is_node_url, parse_states, states_command
+from requorum.run.patroni.rules import cannot_remove
 from requorum.statefulset.access.shell import PodShell
 
 STEPS_FILE = "statefulset/test_2_patroni.py"

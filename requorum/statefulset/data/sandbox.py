@@ -6,10 +6,10 @@ import os
 import signal
 from pathlib import Path
 
-from requorum.backups.snapshot_file import read_local
 from requorum.etcd.storage.backend import read_db
-from requorum.salvage.advice import RECOVERY, Advice
-from requorum.salvage.local_etcd import LocalSandbox, sandbox_flags, select_errors
+from requorum.offline.backups.snapshot_file import read_local
+from requorum.offline.salvage.advice import RECOVERY, Advice
+from requorum.offline.salvage.local_etcd import LocalSandbox, sandbox_flags, select_errors
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import fetch_directories, upload
 

@@ -9,25 +9,25 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum.backups.key_store import with_bump_record
-from requorum.backups.snapshot_file import SnapshotError, open_store, read_file, read_local, read_users
-from requorum.consent import LossKind
-from requorum.decisions import Decisions
+from requorum.common.consent import LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.problems import REBUILD, Evidence, Problem, RefusalError
 from requorum.etcd.bump import Bump, decide_bump
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.patroni import PatroniCluster, find_after_replay
 from requorum.etcd.versions import release_of
-from requorum.problems import REBUILD, Evidence, Problem, RefusalError
+from requorum.offline.backups.key_store import with_bump_record
+from requorum.offline.backups.snapshot_file import SnapshotError, open_store, read_file, read_local, read_users
+from requorum.offline.salvage.advice import RECOVERY
+from requorum.offline.salvage.last_resort import list_uncertain, summarize
+from requorum.offline.salvage.local_etcd import LocalSandbox
+from requorum.offline.salvage.output import listing_beside, write_output
+from requorum.offline.salvage.paths import PathProvider
+from requorum.offline.salvage.rebuild import clear_alarms, list_losses, rebuild
+from requorum.offline.salvage.sources import Replay, Sources, find_writer
 from requorum.remote import temp_directory
-from requorum.salvage.advice import RECOVERY
-from requorum.salvage.last_resort import list_uncertain, summarize
-from requorum.salvage.local_etcd import LocalSandbox
-from requorum.salvage.output import listing_beside, write_output
-from requorum.salvage.paths import PathProvider
-from requorum.salvage.rebuild import clear_alarms, list_losses, rebuild
-from requorum.salvage.sources import Replay, Sources, find_writer
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.login import predict_users
 from requorum.statefulset.data.patroni import remove_stale_keys

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from functools import partial
 
-from requorum.engine.launcher_scripts import rules
-from requorum.engine.launcher_scripts.shell import Effects, FileTest, Shell
+from requorum.common.problems import Problem
 from requorum.etcd.config.values import expand_in_pod
-from requorum.problems import Problem
+from requorum.offline.scripts import rules
+from requorum.offline.scripts.shell import Effects, FileTest, Shell
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.facts.launch import read_environment
 from requorum.statefulset.facts.objects import Workload

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 
-from requorum.facts.pki.ca import certificates_of
-from requorum.facts.pki.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
+from requorum.hosts.facts.pki.ca import certificates_of
+from requorum.hosts.facts.pki.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
 from requorum.statefulset.facts.settings import Settings
 
 

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
 from requorum.etcd.config import bitnami, traced
 from requorum.etcd.config.command import Command, Files, build_command
 from requorum.etcd.config.model import FORCE_FLAG, ConfigError, MissingFileError
@@ -24,7 +25,6 @@ from requorum.etcd.config.values import (
     default_data_dir,
     expand_in_pod,
 )
-from requorum.parsing.secrets import HARMLESS_SETTINGS
 from requorum.statefulset.facts.observations import PodObservation, Source
 from requorum.statefulset.facts.settings import (
     BIN_DIR,

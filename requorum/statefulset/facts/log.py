@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from requorum.facts.machine.disk import FULL_DISK_ERRORS
-from requorum.facts.state.service_log import FATAL, parse_crash, parse_errors
-from requorum.parsing.etcd_messages import BOOTSTRAPPED, HAS_LEADER, NO_LEADER, REMOVED, any_of
-from requorum.parsing.urls import HIDDEN
+from requorum.common.parsing.etcd_messages import BOOTSTRAPPED, HAS_LEADER, NO_LEADER, REMOVED, any_of
+from requorum.common.parsing.urls import HIDDEN
+from requorum.hosts.facts.state.service_log import FATAL, parse_crash, parse_errors
+from requorum.remote.probes.disk import FULL_DISK_ERRORS
 
 _ERROR = re.compile(rf"{FATAL}|^\S+ Error: |ERROR.{{0,8}} ==> ")
 _WARNING = re.compile(r'"level":"(warn|error)"| [WE] \| ')

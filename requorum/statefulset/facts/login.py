@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from requorum.facts.state.login import ClientCertificate
+from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.statefulset.facts.certificates import PodCertificates
 
 

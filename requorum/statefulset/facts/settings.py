@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.etcd.config import values
 from requorum.etcd.config.model import FORCE_FLAG, Setting
 from requorum.etcd.config.observation import Observation
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import LOCAL_PEER_URL, PEER_URLS, parse_initial_cluster, parse_quota, split_urls
-from requorum.parsing.urls import THIS_MACHINE, host_of
 
 Json = dict[str, Any]
 """A Kubernetes object, or a part of one."""

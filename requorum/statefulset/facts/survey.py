@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.state.api import Member, MemberList, Status
+from requorum.hosts.facts.state.api import Member, MemberList, Status
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Marker, Rebuild, Replacement

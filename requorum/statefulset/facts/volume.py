@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.usage import Usage
 from requorum.etcd.versions import capabilities
-from requorum.facts.machine.disk import Room
-from requorum.problems import Problem
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.facts.certificates import PodCertificates
 
 

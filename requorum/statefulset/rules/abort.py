@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum import invocation
-from requorum.audit.text import plural
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.wording import command, lines
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.common.text import plural
 from requorum.etcd.storage.membership import quorum_of
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.statefulset.facts.marker import Marker
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.traps import check_start_without_quorum, describe_removal_hook

@@ -6,15 +6,15 @@ a new member would meet it too.
 
 from __future__ import annotations
 
-from requorum import invocation
-from requorum.audit.text import plural, size
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.diagnosis.wording import command, lines, member_name
-from requorum.facts.machine.disk import Room
-from requorum.facts.state.api import MemberList
+from requorum.common import invocation
+from requorum.common.problems import Evidence, Problem
+from requorum.common.text import plural, size
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.diagnosis.wording import command, lines, member_name
+from requorum.hosts.facts.state.api import MemberList
 from requorum.inventory.statefulset import Target
-from requorum.problems import Evidence, Problem
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim, Pod
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
 from requorum.statefulset.facts.clock import ClockOffset
 
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum import invocation
 from requorum.audit.journal.records import Mode
-from requorum.consent import Consent
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.loss import Loss
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.wording import Routine, command, lines, rerun_with
+from requorum.common import invocation
+from requorum.common.consent import Consent
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
 from requorum.etcd.storage.membership import quorum_of
-from requorum.problems import Evidence, Problem, RefusalError, refuse_if
-from requorum.procedures.outlook import Outlook, add_decisions
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.wording import Routine, command, lines, rerun_with
+from requorum.run.loss import Loss
+from requorum.run.outlook import Outlook, add_decisions
 from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Replica, Survey, names_of

@@ -13,13 +13,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 
-from requorum import invocation
-from requorum.consent import Consent, LossKind
-from requorum.decisions import Decisions
-from requorum.diagnosis.wording import command, lines
+from requorum.common import invocation
+from requorum.common.consent import Consent, LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.membership import quorum_of
-from requorum.facts.state.api import MemberList
-from requorum.problems import Evidence, Problem
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.state.api import MemberList
 from requorum.statefulset.facts.settings import BITNAMI_VOLUME
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from requorum import invocation
-from requorum.diagnosis.preflight.clocks import check_offset
-from requorum.diagnosis.wording import command, lines
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.storage.auth_store import AuthStore
-from requorum.facts.pki.ca import is_valid
-from requorum.facts.pki.certificates import trusted_by
+from requorum.etcd.tls.clocks import check_offset
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.pki.ca import is_valid
+from requorum.hosts.facts.pki.certificates import trusted_by
 from requorum.inventory.statefulset import Target
-from requorum.problems import Problem
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.settings import Settings

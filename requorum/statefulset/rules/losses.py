@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from requorum.consent import LossKind
-from requorum.diagnosis.assessment.choices import describe_choice
-from requorum.diagnosis.loss import Loss
-from requorum.diagnosis.wording import lines
+from requorum.common.consent import LossKind
+from requorum.hosts.diagnosis.wording import lines
+from requorum.run.choices import describe_choice
+from requorum.run.loss import Loss
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Inspector, Work

@@ -6,16 +6,16 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations
 
-from requorum import invocation
-from requorum.audit.text import plural
-from requorum.consent import Consent
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.choices import describe_choice
-from requorum.diagnosis.preflight.capacity import NOSPACE
-from requorum.diagnosis.wording import command, lines, rerun_with
+from requorum.common import invocation
+from requorum.common.consent import Consent
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem, refuse_if
+from requorum.common.text import plural
 from requorum.etcd.storage.key_loss import KeyLoss
-from requorum.facts.state.api import Member
-from requorum.problems import Evidence, Problem, refuse_if
+from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
+from requorum.hosts.diagnosis.wording import command, lines, rerun_with
+from requorum.hosts.facts.state.api import Member
+from requorum.run.choices import describe_choice
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.causes import LASTING, MOUNT_OBSTACLES, find_full_volume, find_pod_cause

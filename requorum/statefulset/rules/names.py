@@ -11,9 +11,9 @@ import re
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.wording import command, lines
+from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.etcd.versions import numbers_of
-from requorum.problems import Problem, RefusalError, refuse_if
+from requorum.hosts.diagnosis.wording import command, lines
 from requorum.statefulset.facts.settings import Json
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.rules.work import Inspector, Work

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import NOSPACE
+from requorum.common.decisions import Decisions
+from requorum.common.problems import RefusalError, refuse_if
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.facts.state.api import MemberList
-from requorum.problems import RefusalError, refuse_if
+from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
+from requorum.hosts.facts.state.api import MemberList
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from requorum.consent import Consent, LossKind
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.clocks import Clock
-from requorum.facts.pki.certificates import NOT_YET_VALID
-from requorum.problems import Evidence, Problem
+from requorum.common.consent import Consent, LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.etcd.tls.clocks import Clock
+from requorum.hosts.facts.pki.certificates import NOT_YET_VALID
 from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume

@@ -9,13 +9,13 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.audit.text import plural
-from requorum.consent import Consent
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import NOSPACE
-from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
-from requorum.diagnosis.wording import lines, rerun_with
-from requorum.problems import Evidence, Problem, RefusalError, refuse_if
+from requorum.common.consent import Consent
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
+from requorum.common.text import plural
+from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
+from requorum.hosts.diagnosis.preflight.space import SEGMENT, Place, check_room
+from requorum.hosts.diagnosis.wording import lines, rerun_with
 from requorum.statefulset.facts.lineage import list_old_ids
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import pack_clusters
@@ -76,7 +76,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
     usable = {pod: volume for pod, volume in volumes.items() if pod not in inputs.examined.lost}
     mounted = _require_mounted_pods(survey, usable)
 
-    # No pod survives as a member. As in a salvage (`salvage.sources`), the best database among the sources is the base,
+    # No pod survives as a member. As in a salvage (`offline.salvage.sources`), the best database among the sources is the base,
     # and their WALs add the later writes.
     forecast = inspector.forecast(tuple(inputs.sources), decisions)
     forecast = _add_loss_since_fence(survey, inputs.sources, forecast)

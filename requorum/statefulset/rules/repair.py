@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum.audit.text import size
-from requorum.consent import Consent, LossKind
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.choices import describe_keyless
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, suggest_quota
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.diagnosis.wording import lines
+from requorum.common.consent import Consent, LossKind
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem, RefusalError, refuse_if
+from requorum.common.text import size
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
-from requorum.facts.state.api import MemberList
-from requorum.problems import Problem, RefusalError, refuse_if
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE, suggest_quota
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.facts.state.api import MemberList
+from requorum.run.choices import describe_keyless
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from requorum.diagnosis.wording import lines
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import lines
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Pod, Workload
 from requorum.statefulset.facts.survey import Survey
 

@@ -6,12 +6,12 @@ import json
 import shlex
 from collections.abc import Iterable, Iterator
 
-from requorum import bundle
-from requorum.diagnosis.preflight.space import Place, check_room
-from requorum.diagnosis.wording import command, lines
+from requorum.common import bundle
+from requorum.common.problems import Problem
 from requorum.etcd.versions import capabilities
-from requorum.facts.machine.disk import Room
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.preflight.space import Place, check_room
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.observations import find_pending_changes
 from requorum.statefulset.facts.survey import RESTORE_LIST, Replica, Survey

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from requorum.consent import LossKind
-from requorum.decisions import Decisions
+from requorum.common.consent import LossKind
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.etcd.storage.usage import Usage
-from requorum.facts.machine.disk import Room
-from requorum.platforms.patroni.elections import Prospect
+from requorum.remote.probes.disk import Room
+from requorum.run.patroni.elections import Prospect
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import unpack_clusters

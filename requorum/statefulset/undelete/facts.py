@@ -5,20 +5,20 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.client.base import Pair
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.space import SEGMENT
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
+from requorum.common.request import UndeleteRequest
+from requorum.etcd.api.client import Pair
 from requorum.etcd.storage.key_order import prefix_end
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
 from requorum.inventory import Inventory
-from requorum.problems import Problem
-from requorum.procedures.undelete.facts import Keys, OldKeys
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import UndeleteAdvice
+from requorum.offline.salvage.paths import PathProvider
+from requorum.offline.salvage.rebuild import rebuild
+from requorum.offline.salvage.sources import Sources
 from requorum.remote import temp_directory
-from requorum.request import UndeleteRequest
-from requorum.salvage.advice import UndeleteAdvice
-from requorum.salvage.paths import PathProvider
-from requorum.salvage.rebuild import rebuild
-from requorum.salvage.sources import Sources
+from requorum.run.undelete.facts import Keys, OldKeys
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.data.inspector import VolumeInspector
 from requorum.statefulset.data.sandbox import PodSandbox

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from requorum.changes.base import Change
-from requorum.client.base import EtcdClient
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.wording import lines
-from requorum.engine.roles import CONTROL_NODE
-from requorum.platforms.kubernetes.pause import Pause
-from requorum.problems import Problem, RefusalError
-from requorum.procedures.description import Item
-from requorum.procedures.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
-from requorum.procedures.undelete.facts import OldKeys
+from requorum.common.problems import Problem, RefusalError
+from requorum.etcd.api.client import EtcdClient
+from requorum.hosts.changes.base import Change
+from requorum.hosts.clients.kubernetes.pause import Pause
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.run.description import Item
+from requorum.run.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
+from requorum.run.undelete.facts import OldKeys
 from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.changes.pods import RemoveOwnPods
 from requorum.statefulset.facts.survey import names_of

@@ -23,7 +23,7 @@ from requorum.audit.journal.records import (
 )
 from requorum.audit.report.model import Report
 from requorum.audit.report.render import read_report
-from requorum.engine.earlier_runs import outline_earlier_runs
+from requorum.run.earlier_runs import outline_earlier_runs
 from tests.unit.audit.journals import JournalWriter, Timed
 
 HOSTS = tuple(f"etcd-{number}.example.com" for number in range(5))

@@ -6,9 +6,9 @@ import io
 
 import pytest
 
-from requorum import progress
 from requorum.audit.progress_display import Meter, ProgressDisplay, lay_out
-from requorum.progress import Update
+from requorum.common import progress
+from requorum.common.progress import Update
 
 MB = 1_000_000
 

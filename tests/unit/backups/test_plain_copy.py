@@ -15,18 +15,19 @@ from pathlib import Path
 import pytest
 
 from lab import wait
-from requorum import cli, invocation
-from requorum.backups import encryption, unpack
-from requorum.backups.encryption import parse_recipients
-from requorum.facts.containers.pod_profile import KUBEADM
+from requorum import cli
+from requorum.common import invocation
+from requorum.common.parsing.identity import parse_identity_paths
+from requorum.common.parsing.location import S3Url
+from requorum.common.request import Request
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.procedures.restore.configuration import write_for_host
 from requorum.inventory.problem import quoted
-from requorum.parsing.identity import parse_identity_paths
-from requorum.parsing.location import S3Url
-from requorum.procedures.restore.configuration import write_for_host
-from requorum.procedures.restore.snapshots import search
-from requorum.procedures.restore.snapshots.source import Outcome, SnapshotSource
+from requorum.offline.backups import encryption, unpack
+from requorum.offline.backups.encryption import parse_recipients
 from requorum.remote.redact import redact
-from requorum.request import Request
+from requorum.run.snapshots import search
+from requorum.run.snapshots.source import Outcome, SnapshotSource
 from tests import needs
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
 from tests.unit.procedures.backup.test_catalog import inventory

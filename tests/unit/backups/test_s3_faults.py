@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.catalog import open_backups, open_folder
-from requorum.backups.stores import s3
-from requorum.backups.stores.base import StoreError
-from requorum.backups.stores.s3_client import QUICK, S3Client
+from requorum.common.parsing.location import S3Url
 from requorum.inventory import InventoryError, load
-from requorum.parsing.location import S3Url
-from requorum.procedures.backup.newest import inspect_newest_backup
+from requorum.offline.backups.catalog import open_backups, open_folder
+from requorum.offline.backups.stores import s3
+from requorum.offline.backups.stores.base import StoreError
+from requorum.offline.backups.stores.s3_client import QUICK, S3Client
+from requorum.run.backup.newest import inspect_newest_backup
 from tests.unit.procedures.backup.test_catalog import inventory
 
 URL = S3Url("bucket", "etcd")

@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from requorum.changes.archive import ArchiveWriter
+from requorum.hosts.changes.archive import ArchiveWriter
 
 
 @pytest.mark.parametrize("sizes", [(), (1,), (65_534, 65_535, 0, 65_536, 2 * 65_535), (4 << 20, 7)])

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from requorum.changes.guard import LAUNCH
+from requorum.hosts.changes.guard import LAUNCH
 
 # The client has an ordinary name, and its script has exited. It ends once the barrier has waited for it.
 LEAVE_CLIENT = """

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from requorum import api
-from requorum.changes import ChangeFailedError, ScriptChange
-from requorum.changes.files import WriteFile
-from requorum.changes.service import StopEtcd
-from requorum.facts.host import HostFacts
+from requorum.hosts.changes import ChangeFailedError, ScriptChange
+from requorum.hosts.changes.files import WriteFile
+from requorum.hosts.changes.service import StopEtcd
+from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said
 

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum import operations
 from requorum.audit.plan_file import stable_text
-from requorum.changes import ChangeFailedError
-from requorum.changes.data_dir import MoveAside, MoveBack
-from requorum.facts.host import HostFacts
+from requorum.hosts import operations
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.changes.data_dir import MoveAside, MoveBack
+from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import STOPPED, conf, facts, machine, name, recovery_marker, unit
 from tests.unit.local_shell import LocalShell, Said
 

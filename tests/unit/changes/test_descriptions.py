@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError
-from requorum.changes.backup import CopyTree, SaveSnapshot
-from requorum.changes.data_dir import MoveAside, MoveBack
-from requorum.changes.fetch import FetchTree
-from requorum.changes.files import RemoveFile, RestoreFile
-from requorum.changes.membership import AddMember, UpdatePeerUrls
-from requorum.platforms.ansible.changes import CopyLocalFile
-from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
-from requorum.procedures.v2.changes import BackUpV2
-from requorum.runtimes.static_pod.changes import ParkManifest, SaveManifest
+from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.hosts.changes.backup import CopyTree, SaveSnapshot
+from requorum.hosts.changes.data_dir import MoveAside, MoveBack
+from requorum.hosts.changes.fetch import FetchTree
+from requorum.hosts.changes.files import RemoveFile, RestoreFile
+from requorum.hosts.changes.membership import AddMember, UpdatePeerUrls
+from requorum.hosts.clients.ansible.changes import CopyLocalFile
+from requorum.hosts.clients.openshift.snapshot import SaveSnapshotByOc
+from requorum.hosts.launchers.runtimes.static_pod.changes import ParkManifest, SaveManifest
+from requorum.hosts.procedures.v2.changes import BackUpV2
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell
 

@@ -11,13 +11,13 @@ import pytest
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended
-from requorum.changes import Change
-from requorum.changes.base import Shell
-from requorum.changes.executor import ChangeStoppedError, Executor, Model, OrphanedError
-from requorum.changes.fetch import FetchTree
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.facts import marker as marks
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.base import Shell
+from requorum.hosts.changes.fetch import FetchTree
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.facts import marker as marks
 from requorum.remote import ConnectionLostError, Remote
+from requorum.run.executor import ChangeStoppedError, Executor, Model, OrphanedError
 from tests.unit.builders import facts, name
 from tests.unit.local_shell import LocalShell
 

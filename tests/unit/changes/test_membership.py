@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum import operations
-from requorum.changes import Change, ChangeFailedError
-from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.hosts import operations
+from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.hosts.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
 from tests.unit.builders import client, conf, facts, healthy, healthy_api, machine, member, members, name, node, peer
 from tests.unit.local_shell import LocalShell, stand_in
 

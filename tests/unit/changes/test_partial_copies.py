@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.changes.backup import RemovePartialCopies
-from requorum.facts.machine import system as machine
-from requorum.operations import marker
-from requorum.operations.backup import remove_partial_copies
+from requorum.hosts.changes.backup import RemovePartialCopies
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.operations import marker
+from requorum.hosts.operations.backup import remove_partial_copies
 from tests.unit.builders import facts, recovery_marker
 from tests.unit.local_shell import LocalShell
 

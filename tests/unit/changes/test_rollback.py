@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError, wal
-from requorum.changes.service import RunEtcd
-from requorum.changes.wal import RestoreWal, wal_written_since
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.system import COMMITTED
+from requorum.hosts.changes import ChangeFailedError, wal
+from requorum.hosts.changes.service import RunEtcd
+from requorum.hosts.changes.wal import RestoreWal, wal_written_since
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.machine.system import COMMITTED
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
 

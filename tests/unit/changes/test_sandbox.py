@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import sandbox
+from requorum.hosts.changes import sandbox
 from requorum.remote.watch import with_watch
 from tests.unit.local_shell import stand_in
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, service
-from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
-from requorum.facts.machine.service import FENCE, FORCE
+from requorum.hosts.changes import Change, ChangeFailedError, service
+from requorum.hosts.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
+from requorum.hosts.launchers.facts.service import FENCE, FORCE
 from tests.unit.builders import (  # fmt: skip
     CRASHED,
     DEAF,

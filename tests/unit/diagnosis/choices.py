@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.means import Means
-from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.common.decisions import Decisions
+from requorum.hosts.diagnosis.assessment.means import Means
+from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import inventory, name, names

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.host import HostFacts
 
 
 def codes(found: Diagnosis) -> list[tuple[str, str]]:

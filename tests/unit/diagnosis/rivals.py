@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.decisions import UNDECIDED
-from requorum.diagnosis.assessment.means import Means, Shortfall
-from requorum.diagnosis.assessment.selection import select_history
+from requorum.common.decisions import UNDECIDED
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
+from requorum.hosts.diagnosis.assessment.selection import select_history
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import CLUSTER, THREE, data, healthy, inventory, members, name, node, peer, stopped
 

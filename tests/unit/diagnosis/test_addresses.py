@@ -8,8 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import operations
-from requorum.diagnosis.addresses import (
+from requorum.etcd.config.editable import foreign_edits
+from requorum.etcd.config.model import EtcdConfig
+from requorum.hosts import operations
+from requorum.hosts.clients.endpoint_list import text_with_endpoints
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.diagnosis.addresses import (
     is_stalled,
     names_to_resolve,
     new_settings,
@@ -17,23 +22,18 @@ from requorum.diagnosis.addresses import (
     with_move,
     without_foreign_response,
 )
-from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
-from requorum.diagnosis.loss import Unread
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.preflight.certificates import certificate_orders
-from requorum.diagnosis.unreachable import likely_urls
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.survey.surveyor import foreign_urls
-from requorum.etcd.config.editable import foreign_edits
-from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Baseline
-from requorum.facts.network.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
+from requorum.hosts.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
+from requorum.hosts.diagnosis.unreachable import likely_urls
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Baseline
+from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
+from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.hosts.survey.surveyor import foreign_urls
 from requorum.inventory import Inventory
-from requorum.platforms.endpoint_list import text_with_endpoints
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.facts import Master
-from requorum.procedures.abort.rules import plan_rollback
+from requorum.run.loss import Unread
 from tests.unit import builders
 from tests.unit.builders import (
     STARTING,

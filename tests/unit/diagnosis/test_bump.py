@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.bump import can_bump_in_database
+from requorum.hosts.diagnosis.bump import can_bump_in_database
 from tests.unit.builders import data, facts, machine
 
 

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.loss import Unread
-from requorum.diagnosis.survivor import candidates, describe_uncommitted, loss_if_forced
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.survivor import candidates, describe_uncommitted, loss_if_forced
+from requorum.run.loss import Unread
 from tests.unit.builders import data, machine, name, names, node, recovery_marker, stopped
 
 ONE_PUT = Tail(100, 100, (("put", 1),), ("/a",))

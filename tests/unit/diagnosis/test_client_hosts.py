@@ -8,40 +8,40 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.file import Journal
-from requorum.changes import Change
-from requorum.changes.base import ClientChange
-from requorum.changes.executor import Executor, Model
-from requorum.changes.service import StartEtcd
-from requorum.diagnosis.client_hosts import ClientSurvey, add_client_hosts
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.health import check_no_pending_restarts
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.preflight.hosts import not_root
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.locks import refuse_if_locked
-from requorum.engine.run import Run
-from requorum.engine.survey.describe import describe_host
-from requorum.engine.survey.surveyor import ClientHostSurveyor
-from requorum.facts import marker as markers
-from requorum.facts.client_host import ClientHostFacts, ClientMachine, with_clients
-from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
-from requorum.facts.marker import Marker
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.base import ClientChange
+from requorum.hosts.changes.service import StartEtcd
+from requorum.hosts.clients.flannel import config as flanneld_conf
+from requorum.hosts.clients.flannel import operations as flannel_operations
+from requorum.hosts.clients.flannel.facts import SERVED, UNKNOWN, Flannel
+from requorum.hosts.clients.flannel.fixture import FlannelHosts
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift import operations as master_operations
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.clients.openshift.fixture import Masters as MastersFixture
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.diagnosis.client_hosts import ClientSurvey, add_client_hosts
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.health import check_no_pending_restarts
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.hosts import not_root
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts import marker as markers
+from requorum.hosts.facts.client_host import ClientHostFacts, ClientMachine, with_clients
+from requorum.hosts.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.operations.marker import remove_marker, write_force_marker
+from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.locks import refuse_if_locked
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.describe import describe_host
+from requorum.hosts.survey.surveyor import ClientHostSurveyor
 from requorum.inventory import HostGroup, Inventory, PlainHost, Ssh
-from requorum.operations.marker import remove_marker, write_force_marker
-from requorum.platforms.flannel import config as flanneld_conf
-from requorum.platforms.flannel import operations as flannel_operations
-from requorum.platforms.flannel.facts import SERVED, UNKNOWN, Flannel
-from requorum.platforms.flannel.fixture import FlannelHosts
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift import operations as master_operations
-from requorum.platforms.openshift.facts import Master
-from requorum.platforms.openshift.fixture import Masters as MastersFixture
-from requorum.platforms.registry import platforms_for
-from requorum.procedures.abort.rules import plan_rollback
 from requorum.remote import Output
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock
+from requorum.run.executor import Executor, Model
 from tests.unit.builders import (
     emptied,
     facts,

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum import bundle
-from requorum.decisions import Decisions
+from requorum.common import bundle
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.key_digests import KeyDigests
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import name
 from tests.unit.diagnosis.generated import adapter
 from tests.unit.diagnosis.generated.fakes import FakeHosts

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.endpoints import host_addresses, pending_client_work, unknown_urls, unserved_urls
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.facts.client_host import with_clients
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.api import MemberList
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.diagnosis.endpoints import host_addresses, pending_client_work, unknown_urls, unserved_urls
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.api import MemberList
 from requorum.inventory import Inventory
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.facts import Master
 from tests.unit.builders import conf, data, healthy, inventory, leaderless, member, name, names, peer, unreachable
 
 CONFIG = master_config.parse("etcdClientInfo:\n  urls:\n" + "".join(f"  - https://{name(n)}:2379\n" for n in range(3)))

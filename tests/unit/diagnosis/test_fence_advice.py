@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.keep_stopped import emptied_voter_problems, fence_advice
+from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems, fence_advice
 from tests.unit.builders import STOPPED, emptied, process, unit
 from tests.unit.diagnosis.hazards.test_deleted_data import gone
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum.api import Verdict, check_same_member_list, check_verdict
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.health import (
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.health import (
     check_no_extra_initial_members,
     check_no_missing_initial_members,
     check_not_declared_lost,
     inventory_cleanup_notes,
     reachability,
 )
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from tests.unit.builders import (
     conf,
     emptied,

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.assessment.histories import History, identity
-from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Means
-from requorum.diagnosis.assessment.selection import compare_histories, select_history
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import Agreement
-from requorum.facts.marker import RepairWork
+from requorum.hosts.diagnosis.assessment.histories import History, identity
+from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE, Means
+from requorum.hosts.diagnosis.assessment.selection import compare_histories, select_history
+from requorum.hosts.facts.host import Agreement
+from requorum.hosts.facts.marker import RepairWork
 from tests.unit.builders import (
     FIVE,
     STOPPED,

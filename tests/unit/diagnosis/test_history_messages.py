@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.assessment.histories import History
-from requorum.diagnosis.assessment.means import Means, Shortfall
-from requorum.diagnosis.assessment.selection import Selection, compare_histories, select_history
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
+from requorum.hosts.diagnosis.assessment.selection import Selection, compare_histories, select_history
 from tests.unit.builders import data, name, names, node, process, stopped, unit
 from tests.unit.diagnosis.choices import keeping
 from tests.unit.diagnosis.rivals import (

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.unreachable import names_of_host
 from requorum.etcd.config.model import Launch
+from requorum.hosts.diagnosis.unreachable import names_of_host
 from tests.unit.builders import conf, inventory, name, stopped, survey, unreachable
 
 

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import invocation
-from requorum.diagnosis.keep_stopped import stays_stopped
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.facts.deployment.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.service import Unit
+from requorum.common import invocation
+from requorum.hosts.diagnosis.keep_stopped import stays_stopped
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.launchers.facts.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
+from requorum.hosts.launchers.facts.service import Unit
 from tests.unit.builders import (
     CRASHED,
     FIVE,

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.health import boot_state_note, check_no_leftovers
+from requorum.hosts.diagnosis.health import boot_state_note, check_no_leftovers
 from tests.unit.builders import healthy, name, process, recovery_marker, unit
 from tests.unit.engine.test_probe_roles import BARE
 from tests.unit.pods import pod_unit

@@ -6,20 +6,20 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.changes.wal import RestoreWal
-from requorum.diagnosis.lineage import (
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.changes.wal import RestoreWal
+from requorum.hosts.diagnosis.lineage import (
     check_advertised_address,
     check_wal_unchanged,
     find_stale_members,
     is_half_forced,
 )
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import Marker
-from requorum.facts.state.api import Member
-from requorum.operations.etcd import restore_wal_for_rejoin
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.operations.etcd import restore_wal_for_rejoin
 from tests.unit.builders import (
     FIVE,
     THREE,

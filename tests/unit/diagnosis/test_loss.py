@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.loss import NO_LOSS, Loss, Unread
+from requorum.run.loss import NO_LOSS, Loss, Unread
 
 REPLACED = "Writes that only the replaced members have are lost. Their data is backed up."
 

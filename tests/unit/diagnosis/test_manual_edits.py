@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum import bundle
-from requorum.diagnosis.addresses import new_settings
-from requorum.diagnosis.hazards.other_process import is_other_etcd
-from requorum.diagnosis.health import check_no_extra_initial_members, check_no_missing_initial_members
-from requorum.diagnosis.manual_edits import describe_edit, unchanged_settings_tasks
+from requorum.common import bundle
 from requorum.etcd.config.model import Launch, Setting
-from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
-from requorum.facts.host import HostFacts
-from requorum.runtimes.data_only.runtime import DataOnlyProgram
+from requorum.hosts.diagnosis.addresses import new_settings
+from requorum.hosts.diagnosis.hazards.other_process import is_other_etcd
+from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_no_missing_initial_members
+from requorum.hosts.diagnosis.manual_edits import describe_edit, unchanged_settings_tasks
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
+from requorum.hosts.launchers.runtimes.data_only.runtime import DataOnlyProgram
 from tests.unit.builders import emptied, healthy, leaderless, members, name, names, peer, process, stopped
 from tests.unit.diagnosis import test_addresses as addresses
 from tests.unit.procedures.quota import test_procedure as quota

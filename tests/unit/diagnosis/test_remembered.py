@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.remembered import recall_decisions, record_decisions
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.hosts.diagnosis.remembered import recall_decisions, record_decisions
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     data,

@@ -6,7 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.lineage import (
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.lineage import (
     can_follow,
     dropped_by_force,
     fenced_without_marker,
@@ -16,9 +18,7 @@ from requorum.diagnosis.lineage import (
     host_of,
     removed_by,
 )
-from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.state.api import MemberList
+from requorum.hosts.facts.state.api import MemberList
 from tests.unit.builders import (
     CLUSTER,
     THREE,

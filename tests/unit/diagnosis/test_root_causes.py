@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.addresses import with_move
-from requorum.diagnosis.preflight.links import check_links
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
-from requorum.facts.machine import activity
-from requorum.facts.network.peers import Outcome
+from requorum.hosts.diagnosis.addresses import with_move
+from requorum.hosts.diagnosis.preflight.links import check_links
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.machine import activity
+from requorum.hosts.facts.network.peers import Outcome
 from tests.unit.builders import (
     CRASHED,
     STARTING,

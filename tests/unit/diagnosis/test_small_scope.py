@@ -10,8 +10,8 @@ from itertools import combinations
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
 from tests.unit.builders import name, unreachable
 from tests.unit.diagnosis.messages import with_starts
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks

@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.survivor import candidates, choose_survivor
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.api import Member
+from requorum.hosts.diagnosis.assessment.survivor import candidates, choose_survivor
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
-from requorum.problems import Evidence
 from tests.unit.builders import (
     FIVE,
     data,

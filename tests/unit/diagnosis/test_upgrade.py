@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.health import upgrade_notes
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.facts.marker import line_of
+from requorum.hosts.diagnosis.health import upgrade_notes
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.marker import line_of
 from tests.unit.builders import facts, healthy, machine, members, names, recovery_marker
 
 

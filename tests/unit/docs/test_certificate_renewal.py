@@ -10,8 +10,8 @@ from cryptography import x509
 
 from lab import flannel
 from lab.spec import Spec, hosts_of
-from requorum.facts.pki.certificates import RENEWAL, has_issued, names_in
-from requorum.procedures.certificates.changes import MakeRequest
+from requorum.hosts.facts.pki.certificates import RENEWAL, has_issued, names_in
+from requorum.hosts.procedures.certificates.changes import MakeRequest
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 

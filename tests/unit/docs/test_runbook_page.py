@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.roles import CONTROL_NODE
-from requorum.engine.run import Run
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.scheduling.selection import targets
 from tests.unit.builders import emptied, inventory, name, stopped, survey
 from tests.unit.docs.test_step_table import PROJECT, steps_in, steps_of

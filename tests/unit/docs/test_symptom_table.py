@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from requorum.diagnosis.messages.situations import SITUATIONS
+from requorum.offline.logs.situations import SITUATIONS
 
 PAGE = Path(__file__).parents[3] / "docs/guides/outage.md"
 HEADER = "| Message | Likely situation | Run |\n|---|---|---|\n"

@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from typing import Any
 
-from requorum.backups.key_store import KeyValue, SnapshotStore
+from requorum.offline.backups.key_store import KeyValue, SnapshotStore
 from tests.unit.facts.samples import Sample
 from tests.unit.local_shell import LocalShell, Said
 

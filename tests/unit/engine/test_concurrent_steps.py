@@ -10,7 +10,7 @@ import pytest
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import StepBegan
-from requorum.engine.run import Run
+from requorum.hosts.recovery.run import Run
 from requorum.remote.step_local import own_step
 from tests.unit.builders import inventory
 

@@ -13,23 +13,23 @@ import pytest
 
 from requorum.audit.journal.records import BackupVerified, KeysDiscarded, Noted
 from requorum.audit.report.render import write_all
-from requorum.backups.key_store import SnapshotStore
-from requorum.diagnosis.assessment.hosts import CRASHES, Assessment, Standing
-from requorum.diagnosis.assessment.means import HISTORIES, REPLACE
-from requorum.diagnosis.restores import RestorePlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.discarded import listing
-from requorum.engine.discarded.hosts import HostData
-from requorum.engine.discarded.listing import KEYS_IN_REPORT, list_discarded
-from requorum.engine.discarded.rules import find_discarding_hosts
-from requorum.engine.run import Run
 from requorum.etcd.snapshot import Replayed, Snapshot
-from requorum.facts.machine.disk import Room
-from requorum.facts.marker import RepairWork, Restore
-from requorum.operations.etcd import move_member_aside
-from requorum.procedures.restore.snapshots.search import search_runs
-from requorum.salvage.reading.sides import measure_loss
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.hosts.diagnosis.assessment.hosts import CRASHES, Assessment, Standing
+from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE
+from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.marker import RepairWork, Restore
+from requorum.hosts.operations.etcd import move_member_aside
+from requorum.hosts.recovery.discarded.hosts import HostData
+from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
+from requorum.hosts.recovery.run import Run
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.salvage.reading.sides import measure_loss
+from requorum.offline.salvage.rescue.bolt_writer import write_database
+from requorum.remote.probes.disk import Room
+from requorum.run import discarded as listing
+from requorum.run.discarded import KEYS_IN_REPORT, list_discarded
+from requorum.run.snapshots.search import search_runs
 from tests.unit.builders import conf, inventory, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample

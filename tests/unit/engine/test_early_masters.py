@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine import roles
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.recovery import roles
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import emptied, inventory, leaderless, name, survey
 
 
@@ -20,7 +20,7 @@ def test_only_for_a_large_database_without_a_bump(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int, bumps: bool, early: bool
 ) -> None:
     monkeypatch.setattr(roles, "client_roles", lambda facts: {Role.MASTERS.value} if facts.name == name(1) else set())
-    monkeypatch.setattr("requorum.diagnosis.preflight.capacity.database_bytes", lambda _: size)
+    monkeypatch.setattr("requorum.hosts.diagnosis.preflight.capacity.database_bytes", lambda _: size)
     monkeypatch.setattr(roles, "is_out_of_space", lambda _: False)
     monkeypatch.setattr(roles, "is_bump_pending", lambda *_: bumps)
     run = Run("recovery", inventory(), tmp_path, "r1", "eve@desk", 1, ())

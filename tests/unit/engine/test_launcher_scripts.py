@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.launcher_scripts import facts as script_facts
-from requorum.engine.launcher_scripts.facts import LauncherScripts
-from requorum.engine.launcher_scripts.shell import Shell
-from requorum.etcd.config.observed import Launcher
+from requorum.hosts.launchers.facts.observed import Launcher
+from requorum.hosts.launchers.scripts import facts as script_facts
+from requorum.hosts.launchers.scripts.facts import LauncherScripts
+from requorum.offline.scripts.shell import Shell
 from tests.unit.builders import conf, emptied
 from tests.unit.diagnosis.test_manual_edits import DOCKER, observed
 from tests.unit.local_shell import LocalShell, stand_in

@@ -7,12 +7,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from requorum.engine import locks
-from requorum.facts.without_member import HostWithoutMember
+from requorum.common.request import Request
+from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.recovery import locks
 from requorum.remote import Output
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import LockedError
-from requorum.request import Request
 
 
 def run_with(remote: Mock, lock: str) -> SimpleNamespace:

@@ -7,25 +7,25 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.files import RemoveFile
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.run import Run
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.pod import Pod
-from requorum.facts.deployment.runtime import PARKED
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Baseline
-from requorum.operations.etcd import stop
-from requorum.plugin.output.confirm import confirmation_text
-from requorum.plugin.output.layout import flatten
-from requorum.procedures.abort.rules import plan_rollback
-from requorum.runtimes.static_pod.changes import AwaitPod
-from requorum.runtimes.static_pod.probe import (
+from requorum.hosts.changes.files import RemoveFile
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Baseline
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.launchers.facts.runtime import PARKED
+from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod
+from requorum.hosts.launchers.runtimes.static_pod.probe import (
     remove_probe_while_running,
     restore_probe,
     restore_probe_while_parked,
     stop_to_restore_probe,
 )
+from requorum.hosts.operations.etcd import stop
+from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.hosts.recovery.run import Run
+from requorum.plugin.output.confirm import confirmation_text
+from requorum.plugin.output.layout import flatten
 from tests.unit.builders import (
     data,
     emptied,

@@ -8,9 +8,9 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.engine.requirements import trials
-from requorum.facts.deployment.runtime import TOOLS
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import TOOLS
+from requorum.hosts.survey import trials
 from tests.unit.builders import facts, machine
 from tests.unit.local_shell import LocalShell, stand_in
 from tests.unit.runtimes.test_image_versions import CONTAINER_HOST

@@ -9,17 +9,17 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import ChangeEnded, ChangeResult, VerdictGiven
-from requorum.changes import Change
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine import locks
-from requorum.engine.locks import refuse_if_locked
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import PATH, marker_test
-from requorum.platforms.registry import platforms_for
-from requorum.problems import Problem
-from requorum.procedures import inspection
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import PATH, marker_test
+from requorum.hosts.procedures import inspection
+from requorum.hosts.recovery import locks
+from requorum.hosts.recovery.locks import refuse_if_locked
+from requorum.hosts.recovery.run import Run
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import FREE, HostLock
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable

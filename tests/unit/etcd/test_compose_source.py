@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.common.parsing.file_secrets import redact_file
 from requorum.etcd.config.compose.project import Created, Mount, Rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.manual_force import unforced_files
 from requorum.etcd.config.model import ConfigError, EtcdConfig
-from requorum.parsing.file_secrets import redact_file
 from tests.unit.etcd.compose_projects import NEW, SAMPLES, Sample, service
 
 IMAGE = Created("etcd:3", command=("/bin/etcd",))

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.snapshot_file import FileImage
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import read_image, serve_image
 from requorum.etcd.storage.bolt_pages import HEADER, LEAF, LEAF_ITEM, page
@@ -21,7 +20,8 @@ from requorum.etcd.storage.wal.conf_change import read_changes
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.segment import ENTRY, encode_record
 from requorum.etcd.versions import numbers_of
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.backups.snapshot_file import FileImage
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 from tests.fuzz import seeds
 from tests.fuzz.mutations import PAGE, repair_database
 from tests.unit.etcd import request_writer as rw

@@ -9,11 +9,11 @@ import subprocess
 import pytest
 import yaml
 
+from requorum.common.parsing.file_secrets import redact_file
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.manifest import UNFORCE_SED, ManifestSource, with_force, without_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.containers import manifest
-from requorum.parsing.file_secrets import redact_file
+from requorum.hosts.launchers.containers import manifest
 from tests.unit.kubeadm_manifest import HOME, IMAGE, MANIFEST, parsed, with_arguments
 
 CLUSTER = "cp-0=https://192.0.2.10:2380,cp-1=https://[2001:db8::1]:2380"

@@ -9,11 +9,11 @@ import pytest
 from requorum.etcd.config.command import Files, build_command
 from requorum.etcd.config.model import Launch
 from requorum.etcd.config.observation import Observation, agree, combine, read_command
-from requorum.etcd.config.observed import Launcher, ObservedSource
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import PEER_URLS, parse_flags
-from requorum.facts.deployment.observation_peers import suggest
-from requorum.facts.machine.process import Process
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.launchers.facts.observation_peers import suggest
+from requorum.hosts.launchers.facts.observed import Launcher, ObservedSource
 from requorum.statefulset.facts.observations import PodObservation, Source, find_patterns
 from requorum.statefulset.facts.settings import parse_settings
 from tests.unit.statefulset.builders import workload

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.common.parsing.file_secrets import redact_file
 from requorum.etcd.config import traced
 from requorum.etcd.config.docker import STORAGE_CONF, parse_run
 from requorum.etcd.config.manual_force import unforced_files
 from requorum.etcd.config.model import ConfigError, EtcdConfig, MissingFileError, NotEtcdError, Port
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import overlay_for
-from requorum.facts.deployment.config_files import paths_of
-from requorum.parsing.file_secrets import redact_file
+from requorum.hosts.launchers.facts.config_files import paths_of
 from tests.unit.etcd.units import CLUSTER, CONTINUED, IMAGE, OWN, SETTINGS, flags, parsed, unit, variables
 
 FOLDER = "/etc/containers/systemd"

@@ -18,10 +18,10 @@ from pathlib import Path
 
 from lab import Lab
 from requorum.etcd.config.env_file import PATH
-from requorum.facts.host import commands
-from requorum.facts.machine import service
-from requorum.facts.state import service_log
-from requorum.facts.state.api import API_COMMAND
+from requorum.hosts.facts.host import commands
+from requorum.hosts.facts.state import service_log
+from requorum.hosts.facts.state.api import API_COMMAND
+from requorum.hosts.launchers.facts import service
 from requorum.remote.script import exports
 from tests.unit.facts.record_samples import Member, until
 from tests.unit.local_shell import variables_of

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.machine import process
-from requorum.facts.machine import system as machine
+from requorum.hosts.facts.machine import process
+from requorum.hosts.facts.machine import system as machine
 from tests.unit.local_shell import variables_of
 
 MOUNTS = Path("/proc/self/mountinfo")

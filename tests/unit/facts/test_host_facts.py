@@ -14,14 +14,14 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config import env_file
-from requorum.facts.host import commands
-from requorum.facts.machine import process
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.service import FENCE, Unit
-from requorum.facts.pki import certificates
-from requorum.facts.state import api as members
-from requorum.facts.state.api import Api
-from requorum.runtimes.registry import parse_unit
+from requorum.hosts.facts.host import commands
+from requorum.hosts.facts.machine import process
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.pki import certificates
+from requorum.hosts.facts.state import api as members
+from requorum.hosts.facts.state.api import Api
+from requorum.hosts.launchers.facts.service import FENCE, Unit
+from requorum.hosts.launchers.runtimes.registry import parse_unit
 from tests.unit.builders import parse_conf
 
 RECORDED = Path(__file__).parent / "recorded"

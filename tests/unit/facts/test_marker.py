@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts import marker
-from requorum.facts.marker import Baseline, Marker
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.marker import Baseline, Marker
 
 SIGNED = Marker("r1", "prod", "etcd-0", "ada@desk", "2026-11-05T03:00:00Z")
 

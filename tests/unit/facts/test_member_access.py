@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.shell import CTL
-from requorum.facts.state.api import API_COMMAND, NOT_ACCEPTING
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.api import API_COMMAND, NOT_ACCEPTING
 from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, name, survey
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 

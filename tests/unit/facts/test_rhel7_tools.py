@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.platforms.openshift.changes import RestartMaster
+from requorum.hosts.clients.openshift.changes import RestartMaster
 from tests.unit.local_shell import stand_in
 
 ROOT = Path(__file__).parents[3] / "requorum"

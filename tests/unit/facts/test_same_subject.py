@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
 from tests.tail.test_same_subject import NEW_KEY, issue
 from tests.unit.local_shell import LocalShell
 
@@ -17,5 +17,5 @@ def test_the_signature_decides(tmp_path, new_key, is_signer):
     ca_key = new_key()
     (tmp_path / "ca").write_bytes(issue(ca_key, ca_key))
     (tmp_path / "member").write_bytes(issue(new_key(), ca_key if is_signer else new_key()))
-    script = f"{shell_script('facts/pki/same_subject.sh')}cd {tmp_path}; vouch_for_same_subject ca < member"
+    script = f"{shell_script('hosts/facts/pki/same_subject.sh')}cd {tmp_path}; vouch_for_same_subject ca < member"
     assert (LocalShell().run(script).exit == 0) == is_signer

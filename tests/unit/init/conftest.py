@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.cli import main
-from requorum.init.ansible import login, source
+from requorum.cli.init.ansible import login, source
 from requorum.inventory import Inventory, load
 from requorum.plugin.output.layout import flatten
 from requorum.remote import Remote, credentials

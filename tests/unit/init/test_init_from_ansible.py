@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from requorum.init.ansible import login
-from requorum.init.ansible.source import Resolver, read_source
+from requorum.cli.init.ansible import login
+from requorum.cli.init.ansible.source import Resolver, read_source
 from requorum.inventory import Inventory
 from tests.ansible_core import Ansible
 from tests.unit.init.conftest import Done, Init, write

@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.lineage import host_of
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import line_of
-from requorum.facts.state.api import Member
-from requorum.init.draft import Draft, DraftHost
-from requorum.init.errors import InitError, MemberListError
-from requorum.init.from_host import draft_from_members, find_members, with_masters
-from requorum.init.probe import Probe
-from requorum.init.render import render
-from requorum.init.target import Target, parse_target
+from requorum.cli.init.draft import Draft, DraftHost
+from requorum.cli.init.from_host import draft_from_members, find_members, with_masters
+from requorum.cli.init.probe import Probe
+from requorum.cli.init.render import render
+from requorum.cli.init.target import Target, parse_target
+from requorum.hosts.diagnosis.lineage import host_of
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import line_of
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory, Ssh, load
+from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.remote import UnreachableError
 from tests.unit import builders as b
 from tests.unit.init.conftest import Init

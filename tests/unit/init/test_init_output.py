@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.init import output
-from requorum.init.command import Request, default_cluster
-from requorum.init.errors import InitError
+from requorum.cli.init.command import Request, default_cluster
 from requorum.inventory import load
+from requorum.inventory import new_file as output
+from requorum.inventory.init_errors import InitError
 from tests.unit.init.conftest import Init, write
 from tests.unit.remote.loopback_sshd import keygen
 

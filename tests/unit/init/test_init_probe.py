@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.init import command
+from requorum.cli.init import command
 from requorum.inventory import ssh_config
 from tests.unit.init.conftest import Done, Init, write
 from tests.unit.remote.loopback_sshd import Sshd, Start, free_port

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
 
-from requorum.init.ansible import source as ansible_source
+from requorum.cli.init.ansible import source as ansible_source
 from tests.unit.init.conftest import Init, write
 from tests.unit.init.test_init_from_ansible import INI, OPENSHIFT, VAULTED, convert, logins
 

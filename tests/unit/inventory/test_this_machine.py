@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from requorum.cli import main
-from requorum.diagnosis.health import reachability
-from requorum.diagnosis.unreachable import unreachable_host_problem
-from requorum.engine.backups.fetch import check_reports_location
-from requorum.facts.host import UnreachableHost
+from requorum.hosts.diagnosis.health import reachability
+from requorum.hosts.diagnosis.unreachable import unreachable_host_problem
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.recovery.backups.fetch import check_reports_location
 from requorum.inventory import InventoryError, find_misplaced, load, this_machine
 from requorum.inventory.this_machine import own_addresses
 from tests.unit.builders import conf, facts

@@ -11,12 +11,12 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from requorum.decisions import Decisions
-from requorum.facts.deployment.distributions import DISTRIBUTIONS
+from requorum.common.decisions import Decisions
+from requorum.common.request import Request
 from requorum.k3s.commands import Instructions
 from requorum.k3s.facts import RESET_DONE
 from requorum.k3s.settings import Token
-from requorum.request import Request
+from requorum.remote.probes.distributions import DISTRIBUTIONS
 from tests.unit.safeguards.fake_k3s import TOKEN, FakeK3s
 from tests.unit.safeguards.hazards import (
     BAD_WAL,
@@ -167,7 +167,7 @@ def test_the_etcd_of_rke2_is_stopped_after_its_unit(servers_in):
 
 def test_a_decision_about_data_ends_with_its_stage(servers_in, monkeypatch):
     flags = Decisions(replace=("etcd-2",))
-    monkeypatch.setattr("requorum.invocation._current", Request(decisions=flags))
+    monkeypatch.setattr("requorum.common.invocation._current", Request(decisions=flags))
     servers = servers_in(*HEALTHY, flags=flags)
     assert servers.recover().plan.replaces == ("etcd-2",)
     assert "--replace" not in servers.run.stage.text

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from tests.unit.safeguards.fake_k3s import FakeK3s
 from tests.unit.safeguards.hazards import EMPTIED, HEALTHY, serving, stopped
 from tests.unit.safeguards.situation import Situation

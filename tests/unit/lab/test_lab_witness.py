@@ -11,7 +11,7 @@ import pytest
 from lab import LabError
 from lab.client import KeyValue
 from lab.witness import Run, Witness, WitnessError, judge, load
-from requorum.procedures.restart_order import PAUSE_NOTICE
+from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
 
 OLD_KEY = b"/shop/old"
 OLD_VALUE = b"value 1 0123456789abcdef"

@@ -11,22 +11,22 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError
-from requorum.changes.backup import CopyTree
-from requorum.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
-from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
-from requorum.diagnosis.survivor import candidates
-from requorum.engine.fixtures.cluster import commit_wal_advice
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.system import Machine
-from requorum.operations.backup import BackupPaths, back_up_data
-from requorum.operations.etcd import commit_wal, move_member_aside
-from requorum.operations.fence import fence_host
-from requorum.problems import Problem
+from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.hosts.changes.backup import CopyTree
+from requorum.hosts.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
+from requorum.hosts.diagnosis.assessment.survivor import candidates
+from requorum.hosts.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.machine.system import Machine
+from requorum.hosts.operations.backup import BackupPaths, back_up_data
+from requorum.hosts.operations.etcd import commit_wal, move_member_aside
+from requorum.hosts.operations.fence import fence_host
+from requorum.hosts.recovery.fixtures.cluster import commit_wal_advice
 from tests.unit.builders import conf, data, facts, node, process
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample

@@ -7,19 +7,19 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum import operations
-from requorum.changes import Change
-from requorum.changes.backup import CopyTree, SaveSnapshot
-from requorum.changes.data_dir import MoveAside
-from requorum.changes.fetch import FetchTree
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
-from requorum.changes.service import EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
 from requorum.etcd.config import env_file
-from requorum.facts import marker as marks
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.service import FENCE, FORCE, FORCE_ENVIRONMENT
-from requorum.operations.backup import BackupPaths
+from requorum.hosts import operations
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.backup import CopyTree, SaveSnapshot
+from requorum.hosts.changes.data_dir import MoveAside
+from requorum.hosts.changes.fetch import FetchTree
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.hosts.changes.service import EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
+from requorum.hosts.facts import marker as marks
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.launchers.facts.service import FENCE, FORCE, FORCE_ENVIRONMENT
+from requorum.hosts.operations.backup import BackupPaths
 from tests.unit.builders import (
     CRASHED,
     STOPPED,

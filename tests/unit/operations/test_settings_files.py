@@ -11,24 +11,24 @@ from typing import Any
 
 import pytest
 
-from requorum import operations
-from requorum.changes import Change, ChangeFailedError
-from requorum.changes.backup import CopyTree
-from requorum.changes.data_dir import CreateDataDir
-from requorum.changes.files import RemoveUnfinished
-from requorum.changes.settings import EditSettings, ReloadSettings
-from requorum.diagnosis.preflight.capacity import check_quota
-from requorum.diagnosis.preflight.hosts import check_host, check_joinable
-from requorum.diagnosis.wording import etcdctl
-from requorum.engine.fixtures.baseline import HostBaseline
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
-from requorum.facts import marker
-from requorum.facts.host import HostFacts
-from requorum.operations.backup import BackupPaths, copy_of
-from requorum.procedures.abort.rules import rollback_actions
+from requorum.hosts import operations
+from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.hosts.changes.backup import CopyTree
+from requorum.hosts.changes.data_dir import CreateDataDir
+from requorum.hosts.changes.files import RemoveUnfinished
+from requorum.hosts.changes.settings import EditSettings, ReloadSettings
+from requorum.hosts.diagnosis.preflight.capacity import check_quota
+from requorum.hosts.diagnosis.preflight.hosts import check_host, check_joinable
+from requorum.hosts.diagnosis.wording import etcdctl
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations.backup import BackupPaths, copy_of
+from requorum.hosts.procedures.abort.rules import rollback_actions
+from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from tests.unit.builders import emptied, healthy, leaderless, machine, name, peer, recovery_marker, stopped
 from tests.unit.diagnosis.preflight.test_capacity import GIB, of_size
 from tests.unit.engine.fixtures.test_baseline import aborting

@@ -6,11 +6,11 @@ from pathlib import PurePath
 import pytest
 import yaml
 
-from requorum.facts.containers import manifest
-from requorum.parsing import bounded_yaml
-from requorum.platforms.ansible.groups import MalformedError
-from requorum.platforms.ansible.inventory import Inventory
-from requorum.platforms.openshift import config
+from requorum.common.parsing import bounded_yaml
+from requorum.hosts.clients.ansible.groups import MalformedError
+from requorum.hosts.clients.ansible.inventory import Inventory
+from requorum.hosts.clients.openshift import config
+from requorum.hosts.launchers.containers import manifest
 
 
 def chain(link: str, length: int) -> str:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.parsing.env_file import Dialect, EnvFileError, assignments, edit, variables
+from requorum.common.parsing.env_file import Dialect, EnvFileError, assignments, edit, variables
 from tests.unit.parsing import real_systemd
 
 SYSTEMD, DOCKER, SHELL = Dialect.SYSTEMD, Dialect.DOCKER, Dialect.SHELL

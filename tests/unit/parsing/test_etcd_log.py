@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.parsing.etcd_log import readable_log
+from requorum.common.parsing.etcd_log import readable_log
 from requorum.remote.recording import recorded_errors
 
 WARNING = (

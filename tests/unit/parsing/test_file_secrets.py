@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from requorum.parsing.diff import unified_hunks
-from requorum.parsing.file_secrets import redact_file
+from requorum.common.parsing.diff import unified_hunks
+from requorum.common.parsing.file_secrets import redact_file
 from tests.planted import leaks
 
 SECRET = "Zq7wertzuiop4x"

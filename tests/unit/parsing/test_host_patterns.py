@@ -2,7 +2,7 @@
 
 import pytest
 
-from requorum.parsing.host_patterns import PatternError, expand, remaining
+from requorum.common.parsing.host_patterns import PatternError, expand, remaining
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.parsing.diff import merge_edits
+from requorum.common.parsing.diff import merge_edits
 
 BASE = "a\nb\nc\nd\ne\n"
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from requorum.facts.containers import manifest
-from requorum.parsing.bounded_yaml import without_tabs
-from requorum.platforms.ansible.inventory import Inventory
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.config import MasterConfigError
+from requorum.common.parsing.bounded_yaml import without_tabs
+from requorum.hosts.clients.ansible.inventory import Inventory
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.config import MasterConfigError
+from requorum.hosts.launchers.containers import manifest
 from tests.unit.pods import POD
 
 CONFIG = """etcdClientInfo:\t# ours

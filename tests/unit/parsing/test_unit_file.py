@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from requorum.common.parsing.unit_file import UnitFileError, commands, directives, effective, environment
+from requorum.common.parsing.words import Word
 from requorum.etcd.config.command import Files
 from requorum.etcd.config.systemd import Service
 from requorum.etcd.config.traced import plain
 from requorum.etcd.config.unit import UnitSource
-from requorum.parsing.unit_file import UnitFileError, commands, directives, effective, environment
-from requorum.parsing.words import Word
 from tests.unit.parsing import real_systemd
 
 HEAD = "[Unit]\nDefaultDependencies=no\nSuccessAction=exit\n[Service]\nType=oneshot\nRemainAfterExit=yes\n"

@@ -7,10 +7,10 @@ from functools import partial
 
 import pytest
 
-from requorum.facts.containers import manifest
-from requorum.platforms.ansible import yaml as ansible_yaml
-from requorum.platforms.ansible.groups import MalformedError
-from requorum.platforms.openshift import config
+from requorum.hosts.clients.ansible import yaml as ansible_yaml
+from requorum.hosts.clients.ansible.groups import MalformedError
+from requorum.hosts.clients.openshift import config
+from requorum.hosts.launchers.containers import manifest
 
 READERS = {
     "master-config": config.parse,

@@ -22,9 +22,11 @@ from requorum.audit.journal.records import (
     StepEnded,
     StepOutcome,
 )
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.common.problems import Problem
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.recovery.run import Run
 from requorum.plugin import controller
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome
@@ -32,8 +34,6 @@ from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import StepContext, note, set_current_step
-from requorum.problems import Problem
-from requorum.request import Request
 from requorum.statefulset.cluster import StatefulSetCluster
 from tests.unit.builders import (
     data,
@@ -360,7 +360,7 @@ def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
     surveys = iter([Diagnosis(Verdict.RESTARTABLE, (), settling=True), Diagnosis(Verdict.UNFINISHED, (), down=True),
                   Diagnosis(Verdict.HEALTHY, ())])  # fmt: skip
     monkeypatch.setattr(
-        "requorum.plugin.hosts.cluster.Cluster",
+        "requorum.hosts.cluster.Cluster",
         lambda run: SimpleNamespace(diagnose_again=lambda afresh: next(surveys)),
     )
     leader = controller.Controller.__new__(controller.Controller)
@@ -377,7 +377,7 @@ def test_ctrl_c_during_the_final_survey_interrupts_the_run(tmp_path: Path, monke
     def pressed(afresh: object) -> Diagnosis:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("requorum.plugin.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=pressed))
+    monkeypatch.setattr("requorum.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=pressed))
     monkeypatch.setattr(controller.signals, "ignore", lambda: None)
     leader = controller.Controller.__new__(controller.Controller)
     leader.run, leader._write = run(tmp_path, Verdict.LOST), lambda text, tone="": None

@@ -5,19 +5,19 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.run import Run
+from requorum.common.request import Request
 from requorum.etcd.snapshot import Snapshot
-from requorum.procedures import decision
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.procedures import decision
+from requorum.hosts.recovery.run import Run
 from requorum.remote import Remote
-from requorum.request import Request
+from requorum.run.snapshots.source import SnapshotSource
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable
 
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda remote: pytest.fail("a made-up host was to be contacted"))
     return Run("plan", inventory(), tmp_path, "20261219T180000Z", "eve@desk", 1, ())
 

@@ -7,19 +7,19 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.preflight.hosts import check_host, foreign_ports
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.facts.network.ports import Listener
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.preflight.hosts import check_host, foreign_ports
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.consequences import NOT_BINDING, membership_changes
+from requorum.hosts.procedures.registry import uncorrected
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
 from requorum.plugin.outcome import outcome
-from requorum.procedures import inspection
-from requorum.procedures.consequences import NOT_BINDING, membership_changes
-from requorum.procedures.registry import uncorrected
 from requorum.remote import Remote
-from requorum.request import Request
+from requorum.remote.probes.ports import Listener
 from tests.unit.builders import (
     STOPPED,
     emptied,
@@ -51,7 +51,7 @@ def having(host, **values):
 
 @pytest.fixture
 def examine(tmp_path, monkeypatch):
-    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))

@@ -7,14 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.lineage import drop_finished_markers
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import RepairWork
-from requorum.facts.state.api import Api
-from requorum.procedures import inspection
+from requorum.hosts.diagnosis.lineage import drop_finished_markers
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.facts.state.api import Api
+from requorum.hosts.procedures import inspection
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
 from requorum.remote import Remote
 from tests.unit.builders import data, emptied, healthy, inventory, names, recovery_marker, stopped, survey
 
@@ -70,7 +70,7 @@ def test_anything_else_needs_one(examine, hosts):
 
 
 def test_an_earlier_runbook_needs_one(examine, monkeypatch):
-    monkeypatch.setattr("requorum.bundle.has_steps", lambda file: file != "test_without_login.py")
+    monkeypatch.setattr("requorum.common.bundle.has_steps", lambda file: file != "test_without_login.py")
     assert not examine([denying(0), denying(1), stopped(2)]).may_continue
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.engine.background import Background
+from requorum.hosts.recovery.background import Background
 from requorum.remote import ConnectionLostError, Remote, harmless
 from tests.unit.remote.test_run import DROP_CONNECTION
 

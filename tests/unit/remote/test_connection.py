@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.surveyor import Surveyor
-from requorum.facts.host import UnreachableHost
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.endpoint import resolve

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.service import StartEtcd, StopEtcd
+from requorum.hosts.changes.service import StartEtcd, StopEtcd
 from requorum.plugin.controller import LOCK_SECONDS
 from requorum.remote import script as wire
 from requorum.remote.client import GRACE_SECONDS

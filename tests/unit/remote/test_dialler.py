@@ -15,18 +15,18 @@ import paramiko
 import pytest
 
 from requorum.audit.journal.records import Mode
-from requorum.decisions import Decisions
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.engine.survey.surveyor import Surveyor, as_unreachable
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.network import ports
+from requorum.common.decisions import Decisions
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.procedures import inspection
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
+from requorum.hosts.survey.surveyor import Surveyor, as_unreachable
 from requorum.inventory.decisions import with_decisions
-from requorum.procedures import inspection
-from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import Remote, UnreachableError
 from requorum.remote.dialler import Dialler
 from requorum.remote.endpoint import resolve
+from requorum.remote.probes import ports
+from requorum.run.snapshots.source import SnapshotSource
 from tests.unit.builders import healthy, inventory, leaderless, name, names, recovery_marker, stopped
 from tests.unit.remote.loopback_sshd import Sshd, becomes_true, free_port
 
@@ -198,7 +198,7 @@ def run(case: Case, sshd: Sshd, network: FakeNetwork, tmp_path: Path, monkeypatc
     monkeypatch.setattr(Surveyor, "_with_listening_peers", lambda _, __, seconds: case.probes.append(seconds) or {})
     monkeypatch.setattr(Remote, "_execute", lambda *_: pytest.fail("a command was to be run"))
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
-    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda *_: ())
+    monkeypatch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda *_: ())
     listed = with_decisions(replace(inventory(), steps=case.steps), Decisions(lost=case.lost))
     with closing(Run(case.mode, listed, tmp_path, "20261219T180000Z", "eve@desk", 1, ())) as found:
         found.surveyor.probed_earlier.update(case.probed_earlier)

@@ -10,9 +10,9 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended
-from requorum.changes.executor import ChangeStoppedError, Executor, Model
 from requorum.remote import CommandEnded, DeadlineError, LocalRunner, Remote, Result
 from requorum.remote.testinfra import TestinfraHost, commands_go_to
+from requorum.run.executor import ChangeStoppedError, Executor, Model
 
 
 @pytest.fixture(params=["remote", "local"])

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.unreachable import unreachable_host_problem
-from requorum.engine.survey.surveyor import Surveyor
-from requorum.facts.host import UnreachableHost
+from requorum.hosts.diagnosis.unreachable import unreachable_host_problem
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote
 from requorum.remote.errors import NoSessionError

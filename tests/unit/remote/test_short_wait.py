@@ -21,12 +21,12 @@ import pytest
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Ended, HostAwaited
 from requorum.audit.journal.records import Run as RunRecord
-from requorum.engine import waits
-from requorum.engine.base_run import NAME_FORMAT
-from requorum.engine.run import Run
+from requorum.hosts.recovery import waits
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Etcd, EtcdHost, Inventory
 from requorum.remote import UnreachableError
 from requorum.remote.dialler import Dialler
+from requorum.run.base_run import NAME_FORMAT
 from tests.unit.builders import leaderless
 from tests.unit.remote.loopback_sshd import Sshd, becomes_true
 

@@ -10,11 +10,11 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
-from requorum.procedures.restore.snapshots.source import SnapshotSource
-from requorum.procedures.restore.snapshots.trial import Upload
+from requorum.hosts.procedures.restore.trial import Upload
+from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import CommandEnded, Remote
+from requorum.run.snapshots.source import SnapshotSource
 from tests.unit.facts.samples import Sample
 
 CONTENT = random.Random(1).randbytes(5_000_001)

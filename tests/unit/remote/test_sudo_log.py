@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum import progress
+from requorum.common import progress
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote, harmless
 from requorum.remote import script as wire

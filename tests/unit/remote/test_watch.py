@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum import progress
-from requorum.engine.joins import join as catch_up
+from requorum.common import progress
+from requorum.hosts.recovery.joins import join as catch_up
 from requorum.remote import CommandEnded, DeadlineError, Remote, client, script
 from requorum.remote.channel import CappedBuffer
 from requorum.remote.watch import Reports, watch_read

@@ -9,22 +9,28 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError
-from requorum.changes.backup import SaveSnapshot
-from requorum.changes.config import SetForce
-from requorum.changes.service import StartEtcd, StopEtcd
 from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
-from requorum.facts.client_host import with_clients
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.deployment.runtime import ASIDE, LOG, MANIFEST, PARKED
-from requorum.operations.image_tools import remove_tools
-from requorum.platforms.openshift import config
-from requorum.platforms.openshift.facts import Master
-from requorum.platforms.openshift.snapshot import FALLBACK, RemoveSnapshotByOc, SaveSnapshotByOc
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
-from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
+from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.hosts.changes.backup import SaveSnapshot
+from requorum.hosts.changes.config import SetForce
+from requorum.hosts.changes.service import StartEtcd, StopEtcd
+from requorum.hosts.clients.openshift import config
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.clients.openshift.snapshot import FALLBACK, RemoveSnapshotByOc, SaveSnapshotByOc
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.facts.runtime import ASIDE, LOG, MANIFEST, PARKED
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.hosts.launchers.runtimes.static_pod.changes import (
+    AwaitPod,
+    EditManifest,
+    ParkManifest,
+    SaveManifest,
+    StartPod,
+)
+from requorum.hosts.operations.image_tools import remove_tools
 from tests.unit.builders import conf, data, facts, machine, members, name, parse_sourced, unit
 from tests.unit.local_shell import LocalShell, Said, stand_in, variables_of
 from tests.unit.pods import POD, pod_unit

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import operations
-from requorum.diagnosis.health import boot_state_note
-from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.etcd.config.compose.project import Difference, Mount, Project, Rendered
 from requorum.etcd.config.compose.source import ComposeSource
-from requorum.facts.host import HostFacts
-from requorum.runtimes.compose.changes import force_changes
-from requorum.runtimes.registry import parse_unit
+from requorum.hosts import operations
+from requorum.hosts.diagnosis.health import boot_state_note
+from requorum.hosts.diagnosis.keep_stopped import stays_stopped
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.runtimes.compose.changes import force_changes
+from requorum.hosts.launchers.runtimes.registry import parse_unit
 from tests.unit.builders import data, emptied, facts
 
 FILE = "/srv/db/compose.yaml"

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.changes.backup import CopyTree
-from requorum.changes.data_dir import MoveAside
-from requorum.facts.deployment.runtime import RuntimeFacts
-from requorum.facts.host import MissingFactError
-from requorum.operations import etcd, fence
-from requorum.operations.image_tools import remove_tools
+from requorum.hosts.changes.backup import CopyTree
+from requorum.hosts.changes.data_dir import MoveAside
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.launchers.facts.runtime import RuntimeFacts
+from requorum.hosts.launchers.runtimes.data_only.changes import PlaceFence, StopLauncher, WriteFirstWal
+from requorum.hosts.launchers.runtimes.registry import runtime_for
+from requorum.hosts.operations import etcd, fence
+from requorum.hosts.operations.image_tools import remove_tools
 from requorum.remote import script
-from requorum.runtimes.data_only.changes import PlaceFence, StopLauncher, WriteFirstWal
-from requorum.runtimes.registry import runtime_for
 from tests.unit.builders import emptied, healthy, members
 from tests.unit.diagnosis.test_manual_edits import DOCKER, observed
 from tests.unit.local_shell import LocalShell

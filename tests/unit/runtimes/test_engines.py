@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum import operations
-from requorum.changes import ChangeFailedError
-from requorum.runtimes.engines import START_ALONE, DisableRestarts
+from requorum.hosts import operations
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.launchers.runtimes.engines import START_ALONE, DisableRestarts
 from tests.unit.builders import facts
 from tests.unit.etcd.units import LAYOUTS, parsed
 from tests.unit.local_shell import stand_in

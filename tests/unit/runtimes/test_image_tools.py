@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.deployment.runtime import MANIFEST, TOOLS
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOLS
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.local_shell import stand_in
 from tests.unit.runtimes.test_changes import HOST, Rooted
 

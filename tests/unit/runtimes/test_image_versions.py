@@ -7,13 +7,18 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from requorum import operations
-from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_joinable, unknown_version_notes
-from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.facts.deployment.runtime import ASIDE, PARKED
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.service import Unit
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.hosts import operations
+from requorum.hosts.diagnosis.preflight.hosts import (
+    check_host,
+    check_image_version,
+    check_joinable,
+    unknown_version_notes,
+)
+from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import ASIDE, PARKED
+from requorum.hosts.launchers.facts.service import Unit
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.builders import emptied, facts, healthy, machine, name
 from tests.unit.pods import POD, container_unit, pod_unit
 

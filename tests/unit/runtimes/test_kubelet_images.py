@@ -8,11 +8,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.facts.deployment import preamble
-from requorum.facts.deployment.image_files import IMAGE_FILES, MOUNT_STEM
-from requorum.facts.deployment.runtime import KUBELET, TOOLS
-from requorum.facts.machine import system as machine
-from requorum.runtimes.image_tools import ExtractTools
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.launchers.facts import preamble
+from requorum.hosts.launchers.facts.image_files import IMAGE_FILES, MOUNT_STEM
+from requorum.hosts.launchers.facts.runtime import KUBELET, TOOLS
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
 from tests.unit import builders as b
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.kubeadm_manifest import IMAGE, parsed

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.pod import Pod
-from requorum.facts.deployment.runtime import MANIFEST
-from requorum.runtimes.static_pod.changes import AwaitPod, SaveManifest
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.launchers.facts.runtime import MANIFEST
+from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod, SaveManifest
 from tests.unit.builders import facts
 from tests.unit.pods import POD, pod_unit
 from tests.unit.runtimes.test_changes import HOST, Rooted, sha256

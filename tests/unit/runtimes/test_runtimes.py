@@ -7,32 +7,38 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from requorum import operations
-from requorum.changes.backup import SaveSnapshot
-from requorum.changes.config import SetForce
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
-from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
-from requorum.diagnosis.preflight.hosts import check_host
-from requorum.diagnosis.preflight.runtime import runtime_conflicts
-from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config import env_file
-from requorum.facts.client_host import with_clients
-from requorum.facts.containers import manifest
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.pod import Pod
-from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.marker import Baseline
-from requorum.operations.backup import BackupPaths
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.facts import Master
-from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
-from requorum.procedures.abort.rules import rollback_actions
-from requorum.runtimes.static_pod import probe as pod_probe
-from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
-from requorum.runtimes.static_pod.probe import probe_needs_all_members
+from requorum.hosts import operations
+from requorum.hosts.changes.backup import SaveSnapshot
+from requorum.hosts.changes.config import SetForce
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.clients.openshift.snapshot import SaveSnapshotByOc
+from requorum.hosts.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
+from requorum.hosts.diagnosis.preflight.hosts import check_host
+from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.marker import Baseline
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED
+from requorum.hosts.launchers.runtimes.static_pod import probe as pod_probe
+from requorum.hosts.launchers.runtimes.static_pod.changes import (
+    AwaitPod,
+    EditManifest,
+    ParkManifest,
+    SaveManifest,
+    StartPod,
+)
+from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.procedures.abort.rules import rollback_actions
 from tests.unit.builders import (
     conf,
     data,

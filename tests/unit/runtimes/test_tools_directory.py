@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.deployment.runtime import TOOLS
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.hosts.launchers.facts.runtime import TOOLS
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError
-from requorum.changes.config import SetForce
-from requorum.changes.files import AssembleFile
-from requorum.changes.service import StartEtcd
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.unit_force import last_drop_in
-from requorum.facts.deployment.runtime import RuntimeFacts
-from requorum.facts.host import HostFacts
-from requorum.runtimes.registry import runtime_of
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.changes.config import SetForce
+from requorum.hosts.changes.files import AssembleFile
+from requorum.hosts.changes.service import StartEtcd
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import RuntimeFacts
+from requorum.hosts.launchers.runtimes.registry import runtime_of
 from tests.unit.builders import facts
 from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, parsed, unit, variables
 from tests.unit.local_shell import LocalShell

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 from tests.unit.safeguards.outcome import FakeCluster, Plan, Result
 from tests.unit.safeguards.situation import Data
 

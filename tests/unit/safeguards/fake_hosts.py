@@ -12,17 +12,17 @@ from pkgutil import resolve_name
 from types import SimpleNamespace
 from typing import Any
 
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.run import Run
-from requorum.facts.machine.nearby_data import NEARBY
-from requorum.facts.marker import UNFORCE_REPAIR, Marker
-from requorum.facts.state import ending, service_log
-from requorum.plugin import early_changes
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.machine.nearby_data import NEARBY
+from requorum.hosts.facts.marker import UNFORCE_REPAIR, Marker
+from requorum.hosts.facts.state import ending, service_log
+from requorum.hosts.launchers.runtimes.registry import RUNTIMES, runtime_of
+from requorum.hosts.plugin import early_changes
+from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, RemoteError, UnreachableError
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.result import Result
 from requorum.remote.testinfra import READ_TAG
-from requorum.runtimes.registry import RUNTIMES, runtime_of
 from tests.unit.safeguards.launchers import LAUNCHERS, PID, Launcher, encode
 from tests.unit.safeguards.outcome import FakeCluster, Plan
 from tests.unit.safeguards.situation import NAMES, ROOM, VERSION, EtcdctlError, State, address_of, search
@@ -39,9 +39,9 @@ class FakeHosts(FakeCluster):
 
     def connect(self) -> dict[str, Any]:
         dialler = SimpleNamespace(silence=None, is_provisional=False, hand_over_to_survey=lambda: None)
-        self.monkeypatch.setattr("requorum.engine.run.Dialler", lambda host, silence: dialler)
-        self.monkeypatch.setattr("requorum.engine.run.Remote", lambda host, **options: FakeRemote(self, host))
-        self.monkeypatch.setattr("requorum.procedures.inspection.SETTLE_SECONDS", 0)
+        self.monkeypatch.setattr("requorum.hosts.recovery.run.Dialler", lambda host, silence: dialler)
+        self.monkeypatch.setattr("requorum.hosts.recovery.run.Remote", lambda host, **options: FakeRemote(self, host))
+        self.monkeypatch.setattr("requorum.hosts.procedures.inspection.SETTLE_SECONDS", 0)
         return {"etcd": {"hosts": {name: {"address": address_of(name)} for name in NAMES}}}
 
     def read_early_plan(self, run: Run) -> Plan | None:

@@ -18,7 +18,7 @@ from types import SimpleNamespace
 
 import yaml
 
-from requorum.decisions import UNDECIDED
+from requorum.common.decisions import UNDECIDED
 from requorum.remote import RemoteError, UnreachableError
 from tests.unit.safeguards.outcome import FakeCluster, Plan, Result
 from tests.unit.safeguards.situation import NAMES, EtcdctlError, State, address_of, wipe_unless_ready
@@ -87,7 +87,7 @@ class FakeK3s(FakeCluster):
     def connect(self):
         self.monkeypatch.setattr("requorum.k3s.run.Remote", lambda host, **options: FakeServer(self, host))
         self.monkeypatch.setattr("requorum.k3s.commands.resolve", lambda host: SimpleNamespace(user="root"))
-        self.monkeypatch.setattr("requorum.salvage.inputs._SETTLE_SECONDS", 0)
+        self.monkeypatch.setattr("requorum.offline.salvage.inputs._SETTLE_SECONDS", 0)
         return {"etcd": {"runtime": "k3s", "hosts": {name: {"address": address_of(name)} for name in NAMES}}}
 
     def recover(self, flags=UNDECIDED):

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from requorum.facts.deployment.preamble import variable_of
-from requorum.facts.pki.ca import public_pem
-from requorum.request import Request
+from requorum.common.request import Request
+from requorum.hosts.facts.pki.ca import public_pem
+from requorum.hosts.launchers.facts.preamble import variable_of
 from requorum.statefulset.access.shell import load_script
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf
 from tests.unit.made_certificates import encoded
@@ -76,7 +76,7 @@ class WithTls:
 class TlsHosts(WithTls, FakeHosts):
     def connect(self) -> dict[str, Any]:
         keys = super().connect()
-        self.monkeypatch.setattr("requorum.engine.run.Remote", lambda host, **options: TlsRemote(self, host))
+        self.monkeypatch.setattr("requorum.hosts.recovery.run.Remote", lambda host, **options: TlsRemote(self, host))
         return keys
 
     def read_plan(self, run: Any) -> Any:

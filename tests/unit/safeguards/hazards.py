@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from tests.unit.safeguards.expectations import (
     Expectation,
     changes_nothing,

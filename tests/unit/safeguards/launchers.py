@@ -12,7 +12,7 @@ from base64 import b64encode
 
 import yaml
 
-from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
 from tests.unit.safeguards.situation import IMAGE, Situation, State, settings_of, wipe_unless_ready
 
 PID = 312
@@ -62,7 +62,7 @@ class Launcher(ABC):
 
     @abstractmethod
     def describe_state(self) -> list[str]:
-        """Return the lines of `facts.machine.service.COMMAND`."""
+        """Return the lines of `hosts.launchers.facts.service.COMMAND`."""
 
     def answer(self, words: list[str]) -> dict[str, str] | None:
         """Return the answers, by topic, to a question that only this launcher gets; None if it is unknown."""
@@ -340,4 +340,4 @@ LAUNCHERS = {
     "openshift": OpenShiftPod,
     "kubeadm": KubeadmPod,
 }
-"""By the names in `requorum.runtimes.registry.RUNTIMES`."""
+"""By the names in `requorum.hosts.launchers.runtimes.registry.RUNTIMES`."""

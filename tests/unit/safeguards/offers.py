@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.etcd.snapshot import RESCUE
 from tests.unit.safeguards.outcome import Result
 from tests.unit.safeguards.situation import Situation

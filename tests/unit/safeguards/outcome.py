@@ -16,20 +16,20 @@ import pytest
 import yaml
 
 from requorum import inventory as inventories
-from requorum.backups.landmarks import read_landmarks
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.base_run import BaseRun
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Problem
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.inventory.decisions import with_decisions
+from requorum.offline.backups.landmarks import read_landmarks
+from requorum.offline.salvage.sources import Replay, Sources
 from requorum.plugin.cluster import Console, ManagedCluster, implementation_for
 from requorum.plugin.scheduling.concurrent import bind
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
-from requorum.problems import Problem
 from requorum.remote import RemoteError
-from requorum.request import Request
-from requorum.salvage.sources import Replay, Sources
+from requorum.run.base_run import BaseRun
 from tests.unit.procedures.backup.test_catalog import saved
 from tests.unit.safeguards.situation import Situation
 

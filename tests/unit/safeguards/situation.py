@@ -13,7 +13,7 @@ from enum import Enum, auto
 from functools import cache
 from pathlib import Path
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 ARCHIVE = Path(__file__).with_name("recorded.tar.xz")

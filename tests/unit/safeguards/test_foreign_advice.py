@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from requorum.facts.deployment import foreign
-from requorum.facts.deployment.offline import advise_talos
-from requorum.problems import ETCD_GUIDE
+from requorum.common.problems import ETCD_GUIDE
+from requorum.hosts.launchers.facts import foreign
+from requorum.hosts.launchers.facts.offline import advise_talos
 from requorum.statefulset.rules.traps import check_owner
 from tests.unit.facts.deployment.test_discovery import error_on
 from tests.unit.facts.deployment.test_foreign import add_container, service

@@ -7,10 +7,10 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from requorum.facts.containers.pod_profile import PodProfile
+from requorum.hosts.launchers.containers.pod_profile import PodProfile
+from requorum.hosts.launchers.runtimes.registry import RUNTIMES
 from requorum.inventory import InventoryError
 from requorum.plugin.cluster import IMPLEMENTATIONS
-from requorum.runtimes.registry import RUNTIMES
 from tests.unit.safeguards.fake_hosts import FakeHosts
 from tests.unit.safeguards.fake_k3s import FakeK3s
 from tests.unit.safeguards.fake_statefulset import FakeStatefulSet

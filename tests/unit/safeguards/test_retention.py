@@ -12,12 +12,12 @@ from functools import partial
 
 import pytest
 
-from requorum.audit.times import journal_time
-from requorum.backups.format import Manifest, SavedFile
-from requorum.decisions import UNDECIDED
+from requorum.common.decisions import UNDECIDED
+from requorum.common.times import journal_time
+from requorum.hosts.procedures.backup import hosts
+from requorum.hosts.procedures.backup.procedure import take_backup
 from requorum.inventory import load
-from requorum.procedures.backup import hosts
-from requorum.procedures.backup.procedure import take_backup
+from requorum.offline.backups.format import Manifest, SavedFile
 from requorum.statefulset import backup as statefulset_backup
 from tests.encrypted_backups import new_key
 from tests.unit.safeguards import fake_hosts, fake_statefulset

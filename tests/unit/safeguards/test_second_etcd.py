@@ -11,11 +11,11 @@ import subprocess
 
 import pytest
 
-from requorum.changes.service import CLOSE_STALLED
-from requorum.facts.machine.process import IS_RUNNING
+from requorum.hosts.changes.service import CLOSE_STALLED
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
+from requorum.hosts.launchers.runtimes.static_pod.kubelet import POD_PROCESSES
 from requorum.remote.script import exports
-from requorum.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
-from requorum.runtimes.static_pod.kubelet import POD_PROCESSES
 from tests.unit.safeguards import fake_hosts
 from tests.unit.safeguards.fake_hosts import FakeHosts, FakeRemote
 from tests.unit.safeguards.hazards import CURRENT, LOST_QUORUM, failing

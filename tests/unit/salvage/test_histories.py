@@ -9,19 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.protobuf import encode_field
-from requorum.procedures.restore.snapshots.found import describe_found
-from requorum.procedures.restore.snapshots.search import search_control_node
-from requorum.salvage.advice import PathAdvice
-from requorum.salvage.choice import Choice, choose_history
-from requorum.salvage.inputs import open_inputs
-from requorum.salvage.inspection.comparison import share_history
-from requorum.salvage.inspection.member import inspect_input
-from requorum.salvage.reading.source import open_source
-from requorum.salvage.rebuild import open_sources
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import PathAdvice
+from requorum.offline.salvage.choice import Choice, choose_history
+from requorum.offline.salvage.inputs import open_inputs
+from requorum.offline.salvage.inspection.comparison import share_history
+from requorum.offline.salvage.inspection.member import inspect_input
+from requorum.offline.salvage.reading.source import open_source
+from requorum.offline.salvage.rebuild import open_sources
+from requorum.offline.salvage.rescue.bolt_writer import write_database
+from requorum.run.snapshots.found import describe_found
+from requorum.run.snapshots.search import search_control_node
 from tests.unit.procedures.restore.test_replay_sources import hosts_with, puts
 
 

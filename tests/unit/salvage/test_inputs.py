@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups import unpack
-from requorum.backups.encryption import ZSTD
-from requorum.backups.snapshot_file import SnapshotError
 from requorum.cli import main
-from requorum.salvage.inputs import open_inputs
+from requorum.offline.backups import unpack
+from requorum.offline.backups.encryption import ZSTD
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.inputs import open_inputs
 from tests.encrypted_backups import encrypt_backup, new_key
 from tests.unit.facts.samples import Sample
 from tests.unit.procedures.restore.test_source import GOOD, WIDE, backup

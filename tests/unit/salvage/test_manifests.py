@@ -7,7 +7,7 @@ import json
 import pytest
 import yaml
 
-from requorum.salvage.reading.manifests import EncryptedError, NoObjectError, make_manifest
+from requorum.offline.salvage.reading.manifests import EncryptedError, NoObjectError, make_manifest
 
 
 @pytest.mark.parametrize("value", [b"", b"[]", b'{"a": 1}', b"\xff", b"k8s\0\x0a\xff", b"[" * 100_000], ids=range(6))

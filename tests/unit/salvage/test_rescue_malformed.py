@@ -8,8 +8,8 @@ import pytest
 
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.wal.remains import read_remains
-from requorum.salvage.rescue.plan import plan_rescue
-from requorum.salvage.rescue.result import Database, Rescue
+from requorum.offline.salvage.rescue.plan import plan_rescue
+from requorum.offline.salvage.rescue.result import Database, Rescue
 from tests.fuzz import seeds
 from tests.fuzz.mutations import PAGE
 from tests.unit.etcd.request_writer import put

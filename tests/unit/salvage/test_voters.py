@@ -8,8 +8,8 @@ import pytest
 
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.salvage.voters import read_voters
-from requorum.salvage.wals import ClusterLog
+from requorum.offline.salvage.voters import read_voters
+from requorum.offline.salvage.wals import ClusterLog
 
 THREE_VOTERS = ConfState(10, frozenset({1, 2, 3}), frozenset())
 COMMIT = 20

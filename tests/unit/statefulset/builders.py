@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.machine.disk import Room
-from requorum.facts.state.api import Member, MemberList, Status
+from requorum.hosts.facts.state.api import Member, MemberList, Status
 from requorum.inventory.statefulset import Target
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.access.manifests import member_pod, own_pod
 from requorum.statefulset.facts.marker import Marker, Rebuild, Stage
 from requorum.statefulset.facts.objects import Claim, Pod, Workload

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Problem
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.facts.machine.disk import Room
-from requorum.platforms.patroni.elections import Elections, Prospect
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.remote.probes.disk import Room
+from requorum.run.patroni.elections import Elections, Prospect
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.procedures.backup.continuity import RecordedRestore
+from requorum.run.backup.continuity import RecordedRestore
 from requorum.statefulset.backup import describe_cluster
 from requorum.statefulset.facts.lineage import LINEAGE, Lineage
 from requorum.statefulset.facts.marker import LAST_RESTORE, PLAIN_RESTORE, describe_restore

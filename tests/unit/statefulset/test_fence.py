@@ -8,8 +8,8 @@ from itertools import combinations
 
 import pytest
 
-from requorum.changes import ChangeFailedError
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
+from requorum.hosts.changes import ChangeFailedError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.session import Session

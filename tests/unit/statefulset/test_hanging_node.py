@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.remote import RemoteError
 from requorum.statefulset.access import pods
 from requorum.statefulset.access.kubectl import Kubectl

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.statefulset.facts.marker import Replacement
 from tests.unit.statefulset.builders import (
     EMPTY,

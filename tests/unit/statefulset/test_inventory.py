@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
+from requorum.common.request import Request
 from requorum.inventory import InventoryError, load
 from requorum.inventory.statefulset import Target
 from requorum.plugin import options
 from requorum.plugin.cluster import implementation_for
 from requorum.plugin.scheduling.runner import StepRunner
-from requorum.request import Request
 from tests.unit.statefulset.builders import (
     TARGET,
 )

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import invocation
-from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.remote import RemoteError
 from requorum.statefulset.facts.marker import Rebuild, Replacement, Restored, parse_marker
 from requorum.statefulset.rules.abort import plan_rollback

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.statefulset.access import names
 from requorum.statefulset.access.manifests import stand_in_pod
 from requorum.statefulset.facts.objects import Pod

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.consent import LossKind
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.facts.machine.disk import Room
+from requorum.common.consent import LossKind
+from requorum.common.decisions import Decisions
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.rebuild import check_no_greater_loss
 from requorum.statefulset.rules.work import Forecast, Work

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.statefulset.access.manifests import own_pod
 from requorum.statefulset.access.pod_files import read_clock
 from requorum.statefulset.access.transfer import BLOCK_SIZE

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.backups.snapshot_file import open_store, read_file
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.protobuf import encode
-from requorum.salvage.compaction import write_compacted
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.offline.backups.snapshot_file import open_store, read_file
+from requorum.offline.salvage.compaction import write_compacted
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.probes import describe_fatal_alarm, is_killed_by_probe, may_be_killed_for

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum import bundle
+from requorum.common import bundle
 from requorum.statefulset.access.pods import require_programs
 from requorum.statefulset.access.programs import TO_WORK_ON_VOLUMES, ProgramsMissingError
 from requorum.statefulset.access.shell import load_script

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.storage.usage import Usage
-from requorum.facts.machine.disk import Room
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.rules.quota import is_alarm_leftover
 from requorum.statefulset.rules.work import Forecast
 from tests.unit.statefulset.builders import (

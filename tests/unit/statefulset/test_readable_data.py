@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
 from requorum.statefulset.data.copies import Copies, Directories, list_volume
 from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.facts.volume import NearbyData, Volume

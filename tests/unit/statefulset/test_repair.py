@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.facts.machine.disk import Room
-from requorum.facts.state.api import Member, MemberList
+from requorum.common.decisions import Decisions
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.state.api import Member, MemberList
+from requorum.remote.probes.disk import Room
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.volume import Volume

@@ -6,9 +6,9 @@ from contextlib import closing
 
 import pytest
 
+from requorum.common.request import Request
 from requorum.inventory import InventoryError
 from requorum.remote import RemoteError
-from requorum.request import Request
 from requorum.statefulset import init
 from requorum.statefulset.access import service_account
 from requorum.statefulset.access.kubectl import Kubectl

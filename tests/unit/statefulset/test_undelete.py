@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.client.base import Creation, Pair
-from requorum.client.transactions import HIDDEN_ERROR, encode_creation
-from requorum.problems import Problem
-from requorum.procedures.undelete.base import UndeletePlan
+from requorum.common.problems import Problem
+from requorum.common.request import Request, UndeleteRequest
+from requorum.etcd.api.client import Creation, Pair
 from requorum.remote import RemoteError
-from requorum.request import Request, UndeleteRequest
+from requorum.remote.transactions import HIDDEN_ERROR, encode_creation
+from requorum.run.undelete.base import UndeletePlan
 from requorum.statefulset.access.client import PodClient
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.run import On

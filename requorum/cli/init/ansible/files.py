@@ -12,11 +12,11 @@ from pathlib import Path
 
 import yaml
 
-from requorum.init.errors import InitError, NeedsAnsibleError
-from requorum.parsing import bounded_yaml
-from requorum.parsing.bounded_yaml import NO_YAML, locate_error, without_tabs
-from requorum.platforms.ansible.facts import MAX_BYTES
-from requorum.platforms.ansible.inventory import VAULT, YAML_SUFFIXES
+from requorum.common.parsing import bounded_yaml
+from requorum.common.parsing.bounded_yaml import NO_YAML, locate_error, without_tabs
+from requorum.hosts.clients.ansible.facts import MAX_BYTES
+from requorum.hosts.clients.ansible.inventory import VAULT, YAML_SUFFIXES
+from requorum.inventory.init_errors import InitError, NeedsAnsibleError
 
 
 @dataclass(frozen=True, slots=True)

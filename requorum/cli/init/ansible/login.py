@@ -11,13 +11,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum.init.ansible.files import Encrypted, read_text
-from requorum.init.ansible.source import Variables
-from requorum.init.draft import DraftHost, is_unprivileged
-from requorum.init.errors import InitError
-from requorum.init.target import parse_port
+from requorum.cli.init.ansible.files import Encrypted, read_text
+from requorum.cli.init.ansible.source import Variables
+from requorum.cli.init.draft import DraftHost, is_unprivileged
+from requorum.cli.init.target import parse_port
 from requorum.inventory import Ssh
 from requorum.inventory.address import address_fault, name_fault
+from requorum.inventory.init_errors import InitError
 from requorum.inventory.this_machine import is_loopback, is_this_machine
 
 # If several spellings are set, Ansible uses the last one, whichever group or host sets it.

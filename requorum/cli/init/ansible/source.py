@@ -18,13 +18,13 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from shlex import quote
 
-from requorum.init.ansible.files import Encrypted, parse_yaml, read_text, variable_files
-from requorum.init.errors import InitError, NeedsAnsibleError
+from requorum.cli.init.ansible.files import Encrypted, parse_yaml, read_text, variable_files
+from requorum.common.parsing.host_patterns import PatternError, expand
+from requorum.hosts.clients.ansible import ini
+from requorum.hosts.clients.ansible.groups import MalformedError
+from requorum.hosts.clients.ansible.inventory import YAML_SUFFIXES
+from requorum.inventory.init_errors import InitError, NeedsAnsibleError
 from requorum.inventory.process import run_detached
-from requorum.parsing.host_patterns import PatternError, expand
-from requorum.platforms.ansible import ini
-from requorum.platforms.ansible.groups import MalformedError
-from requorum.platforms.ansible.inventory import YAML_SUFFIXES
 from requorum.remote.credentials import BECOME_PASSWORD_VARIABLE, SSH_PASSWORD_VARIABLE
 
 Variables = dict[str, object]

@@ -9,13 +9,13 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator, Mapping
 
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS, redact_value
 from requorum.etcd.config.compose.project import Created, Difference
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.editable import DISCOVERY_SETTINGS, EDITED_SETTINGS
 from requorum.etcd.config.model import Port, printable, setting_of
 from requorum.etcd.config.resolve import Start
 from requorum.etcd.config.traced import plain
-from requorum.parsing.secrets import HARMLESS_SETTINGS, redact_value
 
 _IGNORED = (*EDITED_SETTINGS, *DISCOVERY_SETTINGS, "initial-cluster-token", "force-new-cluster")
 """Requorum decides how a member bootstraps, and edits these settings without re-creating its container."""

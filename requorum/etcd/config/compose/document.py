@@ -10,12 +10,12 @@ from typing import Any
 
 import yaml
 
+from requorum.common.parsing import bounded_yaml
+from requorum.common.parsing.words import newline_of
+from requorum.common.parsing.yaml_nodes import named_values
 from requorum.etcd.config.command import Slot
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import Char, Span, Traced
-from requorum.parsing import bounded_yaml
-from requorum.parsing.words import newline_of
-from requorum.parsing.yaml_nodes import named_values
 
 _PROPERTIES = re.compile(r"(?:[&!]\S*\s*)*")
 """The anchor and the tag in front of a value."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 import yaml
 
+from requorum.common.parsing.words import newline_of
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Files, Slot, Value
 from requorum.etcd.config.compose import document
@@ -20,7 +21,6 @@ from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.compose.syntax import Variables, split_command
 from requorum.etcd.config.model import ConfigError, MissingFileError
 from requorum.etcd.config.traced import Span, Traced, plain
-from requorum.parsing.words import newline_of
 
 _START_KEYS = ("entrypoint", "command", "environment", "env_file")
 _ENTRY = '{variable}: "{value}"'

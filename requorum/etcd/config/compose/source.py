@@ -10,6 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
+from requorum.common.problems import Problem
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
 from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered
@@ -31,9 +34,6 @@ from requorum.etcd.config.resolve import Start, follow
 from requorum.etcd.config.traced import UNKNOWN, Splice, Traced, given, plain
 from requorum.etcd.config.unit_edit import splices_for
 from requorum.etcd.versions import capabilities
-from requorum.parsing.env_file import Dialect
-from requorum.parsing.secrets import HARMLESS_SETTINGS
-from requorum.problems import Problem
 
 _ANONYMOUS = re.compile(r"/volumes/[0-9a-f]{64}/_data$")
 _IDENTITY = ("name", "data-dir", *URL_SETTINGS)

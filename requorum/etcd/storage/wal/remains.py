@@ -10,7 +10,7 @@ from array import array
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes

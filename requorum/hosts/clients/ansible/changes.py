@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar
 
-from requorum.changes.base import UNFINISHED, ScriptChange, quote
-from requorum.changes.files import WriteFile
-from requorum.parsing.secrets import redact_ini_inventory
-from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
+from requorum.common.parsing.secrets import redact_ini_inventory
+from requorum.common.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
+from requorum.hosts.changes.base import UNFINISHED, ScriptChange, quote
+from requorum.hosts.changes.files import WriteFile
 
 
 @dataclass(frozen=True)

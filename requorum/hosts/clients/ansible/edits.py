@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.lineage import host_of
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.etcd.storage.membership import voters_of
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member
+from requorum.hosts.clients.ansible.facts import AnsibleFile, Original
+from requorum.hosts.clients.ansible.groups import MalformedError, NotEditableError
+from requorum.hosts.clients.ansible.inventory import GROUP
+from requorum.hosts.clients.ansible.inventory import Inventory as Ansible
+from requorum.hosts.diagnosis.lineage import host_of
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
-from requorum.platforms.ansible.facts import AnsibleFile, Original
-from requorum.platforms.ansible.groups import MalformedError, NotEditableError
-from requorum.platforms.ansible.inventory import GROUP
-from requorum.platforms.ansible.inventory import Inventory as Ansible
 
 _NAMES = ("openshift_public_hostname", "openshift_hostname", "etcd_hostname")
 _ADDRESSES = ("ansible_host", "ansible_ssh_host", "etcd_ip", "openshift_ip")

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from requorum.platforms.ansible.groups import MalformedError, NotEditableError
-from requorum.platforms.ansible.inventory import GROUP, VAULT, Inventory
+from requorum.hosts.clients.ansible.groups import MalformedError, NotEditableError
+from requorum.hosts.clients.ansible.inventory import GROUP, VAULT, Inventory
 
 RECORD_NAME = "ansible-inventory.json"
 MAX_BYTES = 4 << 20

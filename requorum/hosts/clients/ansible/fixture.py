@@ -6,18 +6,23 @@ import hashlib
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.changes import Change
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.diagnosis.preflight import certificates
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.roles import CONTROL_NODE
-from requorum.engine.run import Run
-from requorum.platforms.ansible import edits
-from requorum.platforms.ansible.changes import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
-from requorum.platforms.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record, read
-from requorum.platforms.ansible.groups import NotEditableError
-from requorum.platforms.ansible.inventory import GROUP
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.clients.ansible import edits
+from requorum.hosts.clients.ansible.changes import (
+    CopyLocalFile,
+    EditLocalFile,
+    RemoveUnfinishedLocalFile,
+    WriteLocalCopy,
+)
+from requorum.hosts.clients.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record, read
+from requorum.hosts.clients.ansible.groups import NotEditableError
+from requorum.hosts.clients.ansible.inventory import GROUP
+from requorum.hosts.diagnosis.preflight import certificates
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.hosts.recovery.run import Run
 from requorum.remote import UnexpectedOutputError
 
 _WRONG_CA = (

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 import shlex
 
-from requorum.parsing.host_patterns import PatternError, expand
-from requorum.parsing.secrets import redact_assignment, redact_host_line, redact_log
-from requorum.platforms.ansible.groups import Entry, Groups, MalformedError
+from requorum.common.parsing.host_patterns import PatternError, expand
+from requorum.common.parsing.secrets import redact_assignment, redact_host_line, redact_log
+from requorum.hosts.clients.ansible.groups import Entry, Groups, MalformedError
 
 SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
 _GROUP_NAME = re.compile(r"([^:\]\s]+)\s*(?:#.*)?")

@@ -9,10 +9,10 @@ import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import PurePath
 
-from requorum.parsing.host_patterns import remaining
-from requorum.platforms.ansible import ini as ansible_ini
-from requorum.platforms.ansible import yaml as ansible_yaml
-from requorum.platforms.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
+from requorum.common.parsing.host_patterns import remaining
+from requorum.hosts.clients.ansible import ini as ansible_ini
+from requorum.hosts.clients.ansible import yaml as ansible_yaml
+from requorum.hosts.clients.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
 
 GROUP = "etcd"
 YAML_SUFFIXES = ("", ".yml", ".yaml", ".json")

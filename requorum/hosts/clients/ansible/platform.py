@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import ClassVar
 
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.platform import Platform
-from requorum.engine.run import Run
-from requorum.platforms.ansible import edits
-from requorum.platforms.ansible.facts import AnsibleFile, read
-from requorum.platforms.ansible.fixture import AnsibleGroup, surveyed_file
-from requorum.platforms.ansible.inventory import GROUP
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.clients.ansible import edits
+from requorum.hosts.clients.ansible.facts import AnsibleFile, read
+from requorum.hosts.clients.ansible.fixture import AnsibleGroup, surveyed_file
+from requorum.hosts.clients.ansible.inventory import GROUP
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.recovery.run import Run
 
 
 class AnsiblePlatform(Platform[Run]):

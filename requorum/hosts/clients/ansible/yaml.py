@@ -10,10 +10,10 @@ from typing import Any
 
 import yaml
 
-from requorum.parsing.bounded_yaml import NO_YAML, YamlLimitError, compose, locate_error, without_tabs
-from requorum.parsing.host_patterns import PatternError, expand
-from requorum.parsing.yaml_nodes import line_of, pairs
-from requorum.platforms.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
+from requorum.common.parsing.bounded_yaml import NO_YAML, YamlLimitError, compose, locate_error, without_tabs
+from requorum.common.parsing.host_patterns import PatternError, expand
+from requorum.common.parsing.yaml_nodes import line_of, pairs
+from requorum.hosts.clients.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
 
 _ALIAS = "!requorum-alias"
 _NULL = "tag:yaml.org,2002:null"

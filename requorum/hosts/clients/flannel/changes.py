@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import ClientChange, quote
-from requorum.facts.client_host import Facts, with_clients
-from requorum.platforms.flannel.config import FlanneldConf
-from requorum.platforms.flannel.facts import (
+from requorum.hosts.changes.base import ClientChange, quote
+from requorum.hosts.clients.flannel.config import FlanneldConf
+from requorum.hosts.clients.flannel.facts import (
     DOCKER_OPTIONS,
     DOCKER_UNIT,
     RESTART,
@@ -16,6 +15,7 @@ from requorum.platforms.flannel.facts import (
     UNIT,
     Flannel,
 )
+from requorum.hosts.facts.client_host import Facts, with_clients
 
 _NEXT = (
     "Check that etcd serves the v2 API: from 3.4 on, it needs ETCD_ENABLE_V2=true. "

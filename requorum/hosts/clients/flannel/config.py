@@ -11,10 +11,10 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
+from requorum.common.parsing.env_file import Assignment, EnvFileError, edit, variables
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.secrets import redact_value
 from requorum.etcd.config.values import parse_flags
-from requorum.parsing.env_file import Assignment, EnvFileError, edit, variables
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.secrets import redact_value
 
 PATH = "/etc/sysconfig/flanneld"
 

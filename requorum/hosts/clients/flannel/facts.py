@@ -11,15 +11,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import ClassVar
 
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import ClientState
-from requorum.facts.host import MissingFactError
-from requorum.facts.shell import is_begun
-from requorum.parsing import utf8
-from requorum.parsing.file_secrets import redact_env_file
-from requorum.parsing.unit_state import read_file_state
-from requorum.platforms.flannel import config as flanneld_conf
-from requorum.platforms.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf
+from requorum.common.parsing import utf8
+from requorum.common.parsing.file_secrets import redact_env_file
+from requorum.common.parsing.unit_state import read_file_state
+from requorum.hosts.clients.flannel import config as flanneld_conf
+from requorum.hosts.clients.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.facts.shell import is_begun
 from requorum.remote.recording import filtered, omitted
 
 PROCESS = "flanneld"

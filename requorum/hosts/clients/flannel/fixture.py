@@ -8,17 +8,12 @@ from dataclasses import replace
 from datetime import datetime, timezone
 from typing import ClassVar
 
-from requorum import bundle
-from requorum.changes import Change
-from requorum.diagnosis.endpoints import check_endpoints_known
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.roles import Role
-from requorum.facts.client_host import AnyFacts, ClientHostFacts, with_clients
-from requorum.facts.host import MissingFactError
-from requorum.platforms.base import ClientFixture
-from requorum.platforms.flannel import operations
-from requorum.platforms.flannel.facts import (
+from requorum.common import bundle
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.base import ClientFixture
+from requorum.hosts.clients.flannel import operations
+from requorum.hosts.clients.flannel.facts import (
     NO_API,
     NO_NETWORK,
     SERVED,
@@ -28,7 +23,12 @@ from requorum.platforms.flannel.facts import (
     keys_command,
     parse_keys,
 )
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.endpoints import check_endpoints_known
+from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts, with_clients
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.roles import Role
 
 _INSPECT = (
     "Check flanneld on that host:\n"

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.changes import Change
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.diagnosis.endpoints import HostAddresses
-from requorum.facts.client_host import AnyFacts
-from requorum.platforms.endpoint_list import (
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.clients.endpoint_list import (
     edit_config,
     record_pending_restart,
     remove_saved_original,
     restore_client,
     text_with_endpoints,
 )
-from requorum.platforms.flannel.changes import RestartFlannel
-from requorum.platforms.flannel.facts import (
+from requorum.hosts.clients.flannel.changes import RestartFlannel
+from requorum.hosts.clients.flannel.facts import (
     LEASES,
     ORIGINAL,
     PROCESS,
@@ -26,6 +24,8 @@ from requorum.platforms.flannel.facts import (
     flannel_of,
     format_leases,
 )
+from requorum.hosts.diagnosis.endpoints import HostAddresses
+from requorum.hosts.facts.client_host import AnyFacts
 
 _PENDING_TEXT = "Requorum has edited /etc/sysconfig/flanneld, and restarts flanneld. See its report.\n"
 """Compared on hosts when a recovery resumes: do not reword it."""

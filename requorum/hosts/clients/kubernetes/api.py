@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from requorum.platforms.kubernetes.facts import KUBECONFIG, manifest_path
+from requorum.hosts.clients.kubernetes.facts import KUBECONFIG, manifest_path
 
 NAMESPACE = "kube-system"
 """Where the test object is written. Admission webhooks, whose pods may be down, normally leave this namespace out."""

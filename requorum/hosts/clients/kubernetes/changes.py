@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import ClientChange
-from requorum.changes.files import EditFile
-from requorum.facts.client_host import Facts, with_clients
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.parsing.urls import without_credentials
-from requorum.platforms.kubernetes import api, manifest
-from requorum.platforms.kubernetes.facts import KUBELET, PIDS, ControlPlaneHost, manifest_path, parked_path
+from requorum.common.parsing.urls import without_credentials
+from requorum.hosts.changes.base import ClientChange
+from requorum.hosts.changes.files import EditFile
+from requorum.hosts.clients.kubernetes import api, manifest
+from requorum.hosts.clients.kubernetes.facts import KUBELET, PIDS, ControlPlaneHost, manifest_path, parked_path
+from requorum.hosts.facts.client_host import Facts, with_clients
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 
 _ACTIVE, _PARKED = manifest_path("$name"), parked_path("$name")
 _SYNC = f"sync {KUBEADM.directory} {KUBEADM.parked_directory}"

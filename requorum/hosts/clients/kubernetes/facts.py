@@ -12,15 +12,15 @@ from datetime import datetime, timezone
 from typing import ClassVar
 from urllib.parse import urlsplit
 
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import ClientState
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.host import MissingFactError
-from requorum.parsing import utf8
-from requorum.parsing.urls import THIS_MACHINE, host_of
-from requorum.platforms.certificates import describe_expired
-from requorum.platforms.kubernetes import manifest
-from requorum.platforms.kubernetes.manifest import ApiManifest
+from requorum.common.parsing import utf8
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.hosts.clients.certificates import describe_expired
+from requorum.hosts.clients.kubernetes import manifest
+from requorum.hosts.clients.kubernetes.manifest import ApiManifest
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.remote.recording import filtered, omitted
 
 API = "kube-apiserver"

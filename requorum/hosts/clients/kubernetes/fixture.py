@@ -10,29 +10,29 @@ import shlex
 from collections.abc import Callable, Collection, Iterable
 from typing import ClassVar
 
-from requorum.changes import Change
-from requorum.diagnosis.endpoints import (
+from requorum.common.problems import Problem
+from requorum.common.threads import map_concurrently, read_each
+from requorum.etcd.tls.clocks import check_clock
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.base import ClientFixture
+from requorum.hosts.clients.kubernetes import operations
+from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
+from requorum.hosts.clients.kubernetes.verify import Verifier
+from requorum.hosts.diagnosis.endpoints import (
     check_endpoints_known,
     disagreements,
     follows_members,
     host_of_url,
     uses_own_member,
 )
-from requorum.diagnosis.preflight.certificates import REPAIR
-from requorum.diagnosis.preflight.clocks import check_clock
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.engine.comparisons.hashes import page_bounds
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.platforms.base import ClientFixture
-from requorum.platforms.kubernetes import operations
-from requorum.platforms.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
-from requorum.platforms.kubernetes.verify import Verifier
-from requorum.problems import Problem
-from requorum.threads import map_concurrently, read_each
+from requorum.hosts.diagnosis.preflight.certificates import REPAIR
+from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons.hashes import page_bounds
 
 RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
 

@@ -7,8 +7,8 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.words import line_at
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.words import line_at
 
 SERVERS = "--etcd-servers"
 

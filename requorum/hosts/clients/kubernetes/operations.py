@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.changes import Change
-from requorum.diagnosis.endpoints import HostAddresses, follows_members
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.host import MissingFactError
-from requorum.platforms.endpoint_list import SaveOriginal, text_with_endpoints
-from requorum.platforms.kubernetes.changes import (
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.endpoint_list import SaveOriginal, text_with_endpoints
+from requorum.hosts.clients.kubernetes.changes import (
     EditServers,
     ReleaseLeases,
     RestoreManifests,
     StartComponents,
     StopComponents,
 )
-from requorum.platforms.kubernetes.facts import API, CONTROLLERS, control_plane_of, parked_path
-from requorum.platforms.kubernetes.manifest import ManifestError
+from requorum.hosts.clients.kubernetes.facts import API, CONTROLLERS, control_plane_of, parked_path
+from requorum.hosts.clients.kubernetes.manifest import ManifestError
+from requorum.hosts.diagnosis.endpoints import HostAddresses, follows_members
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import MissingFactError
 
 GRACE_SECONDS = 5
 """The time that a working API server gets to finish its requests."""

@@ -11,12 +11,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from requorum.changes import Change
-from requorum.client.host import HostClient
-from requorum.engine.run import Run
+from requorum.common.problems import Problem
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.platforms.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
-from requorum.platforms.kubernetes.facts import (
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.etcd_client import HostClient
+from requorum.hosts.clients.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
+from requorum.hosts.clients.kubernetes.facts import (
     API,
     MANAGER,
     ControlPlaneHost,
@@ -24,9 +24,9 @@ from requorum.platforms.kubernetes.facts import (
     manifest_path,
     restart_command,
 )
-from requorum.platforms.kubernetes.fixture import ControlPlane
-from requorum.platforms.kubernetes.operations import GRACE_SECONDS
-from requorum.problems import Problem
+from requorum.hosts.clients.kubernetes.fixture import ControlPlane
+from requorum.hosts.clients.kubernetes.operations import GRACE_SECONDS
+from requorum.hosts.recovery.run import Run
 
 _LEADER_SECONDS = 90
 _RISK = (

@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
-from requorum.changes import Change
-from requorum.diagnosis.verdict.names import Verdict
-from requorum.engine.platform import Platform
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.clients import ClientState
-from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
-from requorum.facts.host import HostFacts
-from requorum.platforms.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.discovery_errors import NEEDS_ROOT
+from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, UnexpectedOutputError
+from requorum.run.verdict import Verdict
 
 if TYPE_CHECKING:
-    from requorum.platforms.kubernetes.fixture import ControlPlane
+    from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 
 _RESTART_WATCHERS = (
     "Requorum has restarted the control plane, but no other client of the API. On every other node, run:\n"
@@ -90,7 +90,7 @@ class KubernetesPlatform(Platform[Run]):
         plane = _control_plane_of(run)
         if plane is None or host not in plane.hosts or not plane.is_stacked(host):
             return []
-        from requorum.platforms.kubernetes.changes import StartComponents
+        from requorum.hosts.clients.kubernetes.changes import StartComponents
 
         return [change for change in plane.start([host]) if not isinstance(change, StartComponents)]
 
@@ -118,7 +118,7 @@ def _control_plane_of(run: Run) -> ControlPlane | None:
     """Return the fixture; None if no host has an API server that uses this etcd."""
     if not run.hosts(Role.KUBERNETES):
         return None
-    from requorum.platforms.kubernetes.fixture import ControlPlane
+    from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 
     return ControlPlane(run)
 

@@ -8,11 +8,12 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import TypeVar
 
-from requorum import progress
-from requorum.engine.run import Run
-from requorum.platforms.kubernetes import api, objects
-from requorum.platforms.kubernetes.api import Lease
-from requorum.platforms.kubernetes.facts import (
+from requorum.common import progress
+from requorum.common.problems import Problem
+from requorum.common.threads import read_each
+from requorum.hosts.clients.kubernetes import api, objects
+from requorum.hosts.clients.kubernetes.api import Lease
+from requorum.hosts.clients.kubernetes.facts import (
     API,
     COMPONENTS,
     CONTROLLERS,
@@ -20,10 +21,9 @@ from requorum.platforms.kubernetes.facts import (
     log_command,
     restart_command,
 )
-from requorum.platforms.kubernetes.objects import RESOURCES, Listing, Resource
-from requorum.problems import Problem
+from requorum.hosts.clients.kubernetes.objects import RESOURCES, Listing, Resource
+from requorum.hosts.recovery.run import Run
 from requorum.remote import harmless
-from requorum.threads import read_each
 
 Parsed = TypeVar("Parsed")
 

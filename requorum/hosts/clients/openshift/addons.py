@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from requorum.facts.shell import CTL
+from requorum.hosts.facts.shell import CTL
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 
-from requorum.platforms.openshift.config import KUBECONFIG
+from requorum.hosts.clients.openshift.config import KUBECONFIG
 
 CONTROLLERS_PORT = 8444
 NAMESPACE = "default"

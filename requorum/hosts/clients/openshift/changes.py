@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import ClientChange
-from requorum.facts.client_host import Facts, with_clients
-from requorum.facts.deployment.runtime import NODE_UNITS, PODS
-from requorum.facts.shell import is_begun
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.platforms.openshift.api import CONTROLLERS_PORT, here, probe
-from requorum.platforms.openshift.facts import Component, Master
+from requorum.hosts.changes.base import ClientChange
+from requorum.hosts.clients.openshift import facts as openshift_facts
+from requorum.hosts.clients.openshift.api import CONTROLLERS_PORT, here, probe
+from requorum.hosts.clients.openshift.facts import Component, Master
+from requorum.hosts.facts.client_host import Facts, with_clients
+from requorum.hosts.facts.shell import is_begun
+from requorum.hosts.launchers.facts.runtime import NODE_UNITS, PODS
 
 _RESTART_SECONDS = 120
 """Seconds for the restart command. master-restart stops a container (30 s) and waits for it to exit (60 s)."""

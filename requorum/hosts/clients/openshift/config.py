@@ -16,12 +16,12 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from requorum.parsing.bounded_yaml import FAST_LOADER, NO_YAML, compose_config, locate_error
-from requorum.parsing.errors import FileContentError
-from requorum.parsing.secrets import redact_value
-from requorum.parsing.urls import host_of
-from requorum.parsing.words import line_at
-from requorum.parsing.yaml_nodes import is_null, line_of, pairs, text_of
+from requorum.common.parsing.bounded_yaml import FAST_LOADER, NO_YAML, compose_config, locate_error
+from requorum.common.parsing.errors import FileContentError
+from requorum.common.parsing.secrets import redact_value
+from requorum.common.parsing.urls import host_of
+from requorum.common.parsing.words import line_at
+from requorum.common.parsing.yaml_nodes import is_null, line_of, pairs, text_of
 
 PATH = "/etc/origin/master/master-config.yaml"
 KUBECONFIG = "/etc/origin/master/admin.kubeconfig"

@@ -9,20 +9,20 @@ from datetime import datetime, timezone
 from posixpath import dirname
 from typing import ClassVar, Literal
 
-from requorum.changes.base import Change
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import ClientState
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment.runtime import PODS
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.pki.certificates import matches_name
-from requorum.facts.shell import is_begun
-from requorum.parsing import utf8
-from requorum.platforms.certificates import describe_expired, names_of
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.config import KUBECONFIG as KUBECONFIG
-from requorum.platforms.openshift.config import MasterConfig
-from requorum.platforms.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
+from requorum.common.parsing import utf8
+from requorum.hosts.changes.base import Change
+from requorum.hosts.clients.certificates import describe_expired, names_of
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.config import KUBECONFIG as KUBECONFIG
+from requorum.hosts.clients.openshift.config import MasterConfig
+from requorum.hosts.clients.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.pki.certificates import matches_name
+from requorum.hosts.facts.shell import is_begun
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts.runtime import PODS
 from requorum.remote.recording import filtered, omitted
 
 Component = Literal["api", "controllers"]

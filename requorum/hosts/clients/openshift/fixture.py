@@ -7,23 +7,23 @@ from collections.abc import Collection
 from pathlib import PurePosixPath
 from typing import ClassVar
 
-from requorum import bundle
-from requorum.changes import Change
-from requorum.diagnosis.endpoints import check_endpoints_known
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.fixtures.client_host import ClientHost
+from requorum.common import bundle
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import Problem
 from requorum.etcd.storage.expected_state import parse_keys
-from requorum.facts.bump import has_bumped_data
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.pki.certificates import RENEWAL
-from requorum.facts.shell import CTL
-from requorum.parsing.urls import host_of
-from requorum.platforms.base import ClientFixture
-from requorum.platforms.openshift import addons, api, operations
-from requorum.platforms.openshift.facts import COMPONENTS, ENVIRONMENT, Component, Master, master_of, uses_oc
-from requorum.platforms.openshift.snapshot import FALLBACK
-from requorum.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.base import ClientFixture
+from requorum.hosts.clients.openshift import addons, api, operations
+from requorum.hosts.clients.openshift.facts import COMPONENTS, ENVIRONMENT, Component, Master, master_of, uses_oc
+from requorum.hosts.clients.openshift.snapshot import FALLBACK
+from requorum.hosts.diagnosis.endpoints import check_endpoints_known
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.bump import has_bumped_data
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.pki.certificates import RENEWAL
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.remote import RemoteError
 
 _INSPECT = (

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.changes.base import Change, ChangeSequence
-from requorum.diagnosis.endpoints import HostAddresses
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.host import MissingFactError
-from requorum.platforms.endpoint_list import (
+from requorum.hosts.changes.base import Change, ChangeSequence
+from requorum.hosts.clients.endpoint_list import (
     SaveOriginal,
     edit_config,
     record_pending_restart,
@@ -16,9 +13,12 @@ from requorum.platforms.endpoint_list import (
     restore_client,
     text_with_endpoints,
 )
-from requorum.platforms.openshift.changes import RestartMaster
-from requorum.platforms.openshift.config import MasterConfigError
-from requorum.platforms.openshift.facts import COMPONENTS, Component, Master, master_of
+from requorum.hosts.clients.openshift.changes import RestartMaster
+from requorum.hosts.clients.openshift.config import MasterConfigError
+from requorum.hosts.clients.openshift.facts import COMPONENTS, Component, Master, master_of
+from requorum.hosts.diagnosis.endpoints import HostAddresses
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import MissingFactError
 
 _PENDING_TEXT = "Requorum has edited master-config.yaml, and restarts this component. See its report.\n"
 """Compared on hosts when a recovery resumes: do not reword it."""

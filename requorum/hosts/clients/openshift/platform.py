@@ -6,21 +6,30 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, ClassVar
 
-from requorum.changes import Change
-from requorum.diagnosis.endpoints import disagreements, host_addresses, hosts_of
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.platform import Platform
-from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import TIMEOUT_EXITS
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.clients import ClientState
-from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
-from requorum.platforms.openshift.facts import AGAIN, COMMAND, NO_OC, NOT_OPENSHIFT, Master, master_of, parse, uses_oc
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.openshift.facts import (
+    AGAIN,
+    COMMAND,
+    NO_OC,
+    NOT_OPENSHIFT,
+    Master,
+    master_of,
+    parse,
+    uses_oc,
+)
+from requorum.hosts.diagnosis.endpoints import disagreements, host_addresses, hosts_of
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.clients import ClientState
+from requorum.hosts.launchers.facts.discovery_errors import NEEDS_ROOT
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.surveyor import TIMEOUT_EXITS
 from requorum.remote import Output, UnexpectedOutputError
 
 if TYPE_CHECKING:
-    from requorum.platforms.openshift.fixture import Masters
+    from requorum.hosts.clients.openshift.fixture import Masters
 
 
 @dataclass(frozen=True)
@@ -77,7 +86,7 @@ class OpenShiftPlatform(Platform[Run]):
         return masters.manual_tasks() if (masters := _masters_of(run)) else []
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
-        from requorum.platforms.openshift import operations
+        from requorum.hosts.clients.openshift import operations
 
         return operations.roll_back(facts, restarts=restarts)
 
@@ -86,7 +95,7 @@ def _masters_of(run: Run) -> Masters | None:
     """Return the fixture; None if the inventory lists no master and the survey has found none."""
     if not run.inventory.master_names and not any(facts.machine.is_master for facts in run.reached.values()):
         return None
-    from requorum.platforms.openshift.fixture import Masters
+    from requorum.hosts.clients.openshift.fixture import Masters
 
     return Masters(run)
 

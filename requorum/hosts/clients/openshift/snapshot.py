@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.backup import SaveSnapshot
-from requorum.changes.base import ScriptChange, quote
-from requorum.platforms.openshift.api import oc_command
-from requorum.progress import seconds_for
+from requorum.common.progress import seconds_for
+from requorum.hosts.changes.backup import SaveSnapshot
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.clients.openshift.api import oc_command
 
 _NAME = "requorum-snapshot.db"
 FALLBACK = "saved-on-the-host.txt"

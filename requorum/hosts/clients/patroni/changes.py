@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import quote
-from requorum.changes.wal import CommitWal
+from requorum.hosts.changes.base import quote
+from requorum.hosts.changes.wal import CommitWal
 
 
 @dataclass(frozen=True)

@@ -6,20 +6,9 @@ import shlex
 import time
 from collections.abc import Sequence
 
-from requorum import bundle
-from requorum.backups.snapshot_file import read_local
-from requorum.changes import Change
-from requorum.changes.wal import Append, VerifyOnCopy
-from requorum.consent import LossKind
-from requorum.diagnosis.lineage import unfinished_join_rollback
-from requorum.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
-from requorum.diagnosis.preflight.requirements import check_sandbox
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.run import Run
-from requorum.engine.survey import wal_cache
-from requorum.engine.survey.describe import has_restore_started
-from requorum.engine.survey.member_data import SEGMENTS, compute_expected_state, fetched_store
+from requorum.common import bundle
+from requorum.common.consent import LossKind
+from requorum.common.problems import Problem
 from requorum.etcd.bump import Reason
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir
@@ -29,15 +18,26 @@ from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.etcd.storage.replayed import PendingWrites
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.removal import committed_records, removal_requests
-from requorum.facts.host import HostFacts
-from requorum.facts.restore import Stage, staging_directory
-from requorum.operations.etcd import aside_directory
-from requorum.platforms.patroni.changes import RemoveKeys
-from requorum.platforms.patroni.elections import Elections, wait_for_cycle
-from requorum.platforms.patroni.facts import NodeState, parse_states, search_command, states_command
-from requorum.platforms.patroni.rules import cannot_remove, make_plan
-from requorum.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.wal import Append, VerifyOnCopy
+from requorum.hosts.clients.patroni.changes import RemoveKeys
+from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.restore import Stage, staging_directory
+from requorum.hosts.operations.etcd import aside_directory
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey import wal_cache
+from requorum.hosts.survey.describe import has_restore_started
+from requorum.hosts.survey.member_data import SEGMENTS, compute_expected_state, fetched_store
+from requorum.offline.backups.snapshot_file import read_local
 from requorum.remote import Remote, UnexpectedOutputError, harmless
+from requorum.run.patroni.elections import Elections, wait_for_cycle
+from requorum.run.patroni.facts import NodeState, parse_states, search_command, states_command
+from requorum.run.patroni.rules import cannot_remove, make_plan
 
 STEPS_FILE = "test_patroni.py"
 TERM_MARGIN = 1_000_000

@@ -11,7 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.assessment.origins import (
+from requorum.etcd.bump import MARGIN
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import voter_ids_of
+from requorum.hosts.diagnosis.assessment.origins import (
     conf_changes,
     forced_changes,
     has_bootstrapped_since,
@@ -20,7 +23,7 @@ from requorum.diagnosis.assessment.origins import (
     is_restored,
     revision_of,
 )
-from requorum.diagnosis.lineage import (
+from requorum.hosts.diagnosis.lineage import (
     find_stale_members,
     first_difference,
     has_advanced,
@@ -30,12 +33,9 @@ from requorum.diagnosis.lineage import (
     own_id,
     removals,
 )
-from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.diagnosis.restores import find_superseded
-from requorum.etcd.bump import MARGIN
-from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.membership import voter_ids_of
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm
+from requorum.hosts.diagnosis.restores import find_superseded
+from requorum.hosts.facts.host import HostFacts
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from requorum.etcd.storage.key_loss import KeyLoss
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
 
 HISTORIES, REPLACE, FREE_SPACE = "histories", "replace", "nospace"
 """The names of repairs, as markers store them."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.diagnosis.lineage import first_difference, own_id
-from requorum.diagnosis.unreachable import expected_host
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import urls_of
+from requorum.hosts.diagnosis.lineage import first_difference, own_id
+from requorum.hosts.diagnosis.unreachable import expected_host
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import urls_of
 from requorum.inventory import Inventory
 
 

@@ -22,17 +22,17 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.lineage import is_half_forced, last_committed
-from requorum.diagnosis.loss import Loss, Unread
-from requorum.diagnosis.wording import Routine, acceptance, lines, rerun_with, selection
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member
+from requorum.hosts.diagnosis.lineage import is_half_forced, last_committed
+from requorum.hosts.diagnosis.wording import Routine, acceptance, lines, rerun_with, selection
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
-from requorum.problems import Evidence, Problem
+from requorum.run.loss import Loss, Unread
 
 
 @dataclass(frozen=True)

@@ -11,17 +11,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.assessment.means import REPLACE, recorded_details
-from requorum.diagnosis.assessment.origins import revision_of
-from requorum.diagnosis.preflight.capacity import CORRUPT
-from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.diagnosis.wording import lines, rerun_with
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.host import Agreement, HostFacts
+from requorum.hosts.diagnosis.assessment.means import REPLACE, recorded_details
+from requorum.hosts.diagnosis.assessment.origins import revision_of
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT
+from requorum.hosts.diagnosis.preflight.start_failures import hosts_with_alarm
+from requorum.hosts.diagnosis.wording import lines, rerun_with
+from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.inventory import Inventory
-from requorum.problems import Evidence, Problem
 
 DIFFERS = "Its data differs from that of the members that stay."
 HAS_MORE = "Its data differs, and may include writes that the members that stay lack."

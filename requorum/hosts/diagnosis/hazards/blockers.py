@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
-from requorum.diagnosis.preflight.authentication import denial
-from requorum.diagnosis.survivor import candidates
-from requorum.diagnosis.unreachable import (
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.secrets import redact_value
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import ETCD_GUIDE, Evidence, Problem
+from requorum.etcd.config.values import split_urls
+from requorum.etcd.versions import release_of
+from requorum.hosts.diagnosis.assessment.survivor import candidates
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
+from requorum.hosts.diagnosis.preflight.authentication import denial
+from requorum.hosts.diagnosis.unreachable import (
     Survey,
     addresses_of_host,
     describe_listeners,
@@ -21,17 +26,12 @@ from requorum.diagnosis.unreachable import (
     unreachable_member_problem,
     with_login_advice,
 )
-from requorum.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
-from requorum.etcd.config.values import split_urls
-from requorum.etcd.versions import release_of
-from requorum.facts.client_host import AnyFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.v2_api import MANUAL_V2_ADVICE
-from requorum.facts.without_member import describe_absence
+from requorum.hosts.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
+from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.v2_api import MANUAL_V2_ADVICE
+from requorum.hosts.facts.without_member import describe_absence
 from requorum.inventory import Inventory, match_host_name
-from requorum.parsing.secrets import redact_value
-from requorum.parsing.urls import host_of
-from requorum.problems import ETCD_GUIDE, Evidence, Problem
 
 _ACCESS_SETTINGS = (
     "advertise-client-urls", "listen-client-urls", "cert-file", "trusted-ca-file", "peer-cert-file", "client-cert-auth",

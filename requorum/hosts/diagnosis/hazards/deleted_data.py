@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum import invocation
-from requorum.consent import LossKind, flags_for
-from requorum.diagnosis.hazards.other_process import member_processes
-from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import Process
-from requorum.problems import Evidence, Problem
+from requorum.common import invocation
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.hazards.other_process import member_processes
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
+from requorum.hosts.diagnosis.wording import RERUN, command, lines, rerun_with
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import Process
 
 
 def process_with_detached_files(facts: HostFacts) -> Process | None:

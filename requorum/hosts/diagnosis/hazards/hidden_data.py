@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.wording import lines
-from requorum.facts.host import HostFacts
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
-from requorum.problems import Evidence, Problem
 
 
 def with_hidden_data(problems: Sequence[Problem], reached: Sequence[HostFacts], inventory: Inventory) -> list[Problem]:

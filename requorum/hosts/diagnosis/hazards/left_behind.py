@@ -8,14 +8,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from shlex import quote
 
-from requorum import invocation
-from requorum.diagnosis.assessment.origins import revision_of
-from requorum.diagnosis.hazards.misplaced_data import OTHER_VOLUME, describe_extra_writes, is_empty_host, is_own_copy
-from requorum.diagnosis.wording import command, lines, names_of
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.nearby_data import NearbyData
-from requorum.facts.machine.system import COPY_PREFIX
-from requorum.problems import Problem
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.assessment.origins import revision_of
+from requorum.hosts.diagnosis.hazards.misplaced_data import (
+    OTHER_VOLUME,
+    describe_extra_writes,
+    is_empty_host,
+    is_own_copy,
+)
+from requorum.hosts.diagnosis.wording import command, lines, names_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.nearby_data import NearbyData
+from requorum.hosts.facts.machine.system import COPY_PREFIX
 
 
 def find_data_left_behind(hosts: Sequence[HostFacts]) -> list[Problem]:

@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
-from requorum import invocation
-from requorum.audit.text import plural
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.deleted_data import check_can_be_ended
-from requorum.diagnosis.unreachable import (
+from requorum.common import invocation
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.text import plural
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended
+from requorum.hosts.diagnosis.unreachable import (
     Survey,
     addresses_of_host,
     is_declared_lost,
     reached_hosts,
     unreachable_host_problem,
 )
-from requorum.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
-from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.nearby_data import SECONDS, NearbyData
-from requorum.facts.machine.system import COPY_PREFIX
+from requorum.hosts.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.machine.nearby_data import SECONDS, NearbyData
+from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
-from requorum.problems import REBUILD, Evidence, Problem
 
 OTHER_VOLUME = (
     "A container gets a new volume if its project or volume is renamed, or if its volume has no name. "

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from posixpath import basename
 
-from requorum.diagnosis.wording import command, lines
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import Process
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import Process
 
 
 def is_other_etcd(facts: HostFacts, process: Process) -> bool:

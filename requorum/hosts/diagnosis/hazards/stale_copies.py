@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.diagnosis.assessment.histories import are_contradictory
-from requorum.diagnosis.survivor import Candidate
-from requorum.diagnosis.unreachable import Survey
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.assessment.histories import are_contradictory
+from requorum.hosts.diagnosis.assessment.survivor import Candidate
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
 
 
 def drop_stale_copies(survey: Survey, newest: Candidate) -> tuple[Survey, list[str]]:

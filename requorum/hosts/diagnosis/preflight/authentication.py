@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from requorum import bundle
-from requorum.diagnosis.preflight.clocks import check_clock
-from requorum.diagnosis.wording import command, lines
+from requorum.common import bundle
+from requorum.common.problems import Problem
 from requorum.etcd.config.values import is_true
 from requorum.etcd.storage.auth_store import AuthStore
+from requorum.etcd.tls.clocks import check_clock
 from requorum.etcd.versions import capabilities
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.ca import is_valid, public_pem
-from requorum.facts.pki.certificates import trusted_by
-from requorum.facts.state.login import ClientCertificate
+from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.ca import is_valid, public_pem
+from requorum.hosts.facts.pki.certificates import trusted_by
+from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
-from requorum.problems import Problem
 
 _PASSWORD_LINE = command("auth: {user: root, password_env: ETCD_ROOT_PASSWORD}")
 _CERTIFICATE_LINE = command("auth: {cert: /path/on/the/hosts/root.crt, key: /path/on/the/hosts/root.key}")

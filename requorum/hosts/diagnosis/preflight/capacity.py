@@ -1,7 +1,7 @@
 """Check alarms, quotas and disk space, so that the recovered cluster will accept writes.
 
 When any member reaches its quota, etcd raises the NOSPACE alarm, and all members refuse writes until it is cleared,
-even after a restart. `procedures.quota` repairs that. The manual advice here is for a copy of the runbook that lacks
+even after a restart. `hosts.procedures.quota` repairs that. The manual advice here is for a copy of the runbook that lacks
 the steps of that repair.
 """
 
@@ -10,15 +10,15 @@ from __future__ import annotations
 import re
 from shlex import quote
 
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.space import SEGMENT, Use, check_space
-from requorum.diagnosis.wording import etcdctl, lines
+from requorum.common.problems import Problem
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.etcd.config.values import UNLIMITED_QUOTA, parse_quota
-from requorum.facts.bump import bump_stage
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.space import SEGMENT, Use, check_space
+from requorum.hosts.diagnosis.wording import etcdctl, lines
+from requorum.hosts.facts.bump import bump_stage
+from requorum.hosts.facts.host import HostFacts
 
 NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
 QUOTA = "quota-backend-bytes"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from requorum.diagnosis.preflight.clocks import Clock
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.ca import certificates_of, is_valid
-from requorum.facts.pki.certificates import renewal_advice, replacement_advice, validity_problem
-from requorum.facts.pki.chains import end_of
-from requorum.facts.pki.kubeadm_pki import API_SERVER
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.etcd.tls.chains import end_of
+from requorum.etcd.tls.clocks import Clock
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.ca import certificates_of, is_valid
+from requorum.hosts.facts.pki.certificates import renewal_advice, replacement_advice, validity_problem
+from requorum.hosts.facts.pki.kubeadm_pki import API_SERVER
 
 _RENEW_WITH_KUBEADM = (
     "Requorum renews only etcd's certificates. Run this on that host, and then restart its control plane pods:\n"

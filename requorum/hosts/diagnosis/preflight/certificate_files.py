@@ -7,11 +7,11 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.ca import certificates_of
-from requorum.facts.pki.certificates import PAIRS, matches_name, names_in, trusted_by
-from requorum.facts.pki.chains import Trust
-from requorum.facts.pki.kubeadm_pki import CLIENTS
+from requorum.etcd.tls.chains import Trust
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.ca import certificates_of
+from requorum.hosts.facts.pki.certificates import PAIRS, matches_name, names_in, trusted_by
+from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 
 
 def configured_kinds(host: HostFacts) -> list[str]:

@@ -10,7 +10,8 @@ from collections.abc import Collection, Iterator, Mapping
 
 from cryptography import x509
 
-from requorum.diagnosis.preflight.certificate_contents import (
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.certificate_contents import (
     ATTRIBUTES,
     DEFAULT_KEY,
     OTHER_NAMES,
@@ -18,10 +19,14 @@ from requorum.diagnosis.preflight.certificate_contents import (
     find_kept_certificates,
     key_type_of,
 )
-from requorum.diagnosis.preflight.certificate_files import has_separate_server_ca, paths_of, trust_of, written_files
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificates import OUTGOING, PAIRS
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.preflight.certificate_files import (
+    has_separate_server_ca,
+    paths_of,
+    trust_of,
+    written_files,
+)
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.certificates import OUTGOING, PAIRS
 
 _SAFE_ENTRY = re.compile(r"[A-Za-z0-9.:*_/@%+~=-]+")
 """What openssl's configuration takes literally in a list of names."""

@@ -1,7 +1,7 @@
 """Decide which hosts need new certificates, what is in them, and what prevents that.
 
 A replacement keeps what the old certificate had (see `certificate_contents`). Any other matches those of the installer
-that created the CA (see `requorum.facts.pki.ca`): the CN is the host's name, and the SAN lists its addresses and names.
+that created the CA (see `requorum.hosts.facts.pki.ca`): the CN is the host's name, and the SAN lists its addresses and names.
 On a kubeadm node the CN is the member's name, the SAN has the loopback names, and the client certificates are issued too.
 """
 
@@ -14,14 +14,17 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
-from requorum.diagnosis.preflight.certificate_contents import (
+from requorum.common.problems import Problem
+from requorum.etcd.tls.chains import Trust, as_pem, end_of, is_same_authority
+from requorum.etcd.tls.clocks import TOLERANCE_SECONDS, check_clock, clock_advice
+from requorum.hosts.diagnosis.preflight.certificate_contents import (
     Content,
     add_chain,
     common_name_of,
     plan_content,
     san_entries,
 )
-from requorum.diagnosis.preflight.certificate_files import (
+from requorum.hosts.diagnosis.preflight.certificate_files import (
     begun_kinds,
     bundle_of,
     chain_in_file,
@@ -31,13 +34,12 @@ from requorum.diagnosis.preflight.certificate_files import (
     paths_of,
     trust_of,
 )
-from requorum.diagnosis.preflight.certificate_guards import check_replaceable
-from requorum.diagnosis.preflight.clocks import TOLERANCE_SECONDS, check_clock, clock_advice
-from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
-from requorum.facts.host import HostFacts
-from requorum.facts.pki import ca
-from requorum.facts.pki.ca import CaKey, certificates_of, is_valid, public_pem
-from requorum.facts.pki.certificates import (
+from requorum.hosts.diagnosis.preflight.certificate_guards import check_replaceable
+from requorum.hosts.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki import ca
+from requorum.hosts.facts.pki.ca import CaKey, certificates_of, is_valid, public_pem
+from requorum.hosts.facts.pki.certificates import (
     PAIRS,
     CertificateFile,
     has_issued,
@@ -46,10 +48,8 @@ from requorum.facts.pki.certificates import (
     trust_mismatch,
     trusted_by,
 )
-from requorum.facts.pki.chains import Trust, as_pem, end_of, is_same_authority
-from requorum.facts.pki.kubeadm_pki import CLIENTS
+from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 from requorum.inventory import Inventory
-from requorum.problems import Problem
 
 MAX_COMMON_NAME = 64
 """The longest CN, in characters (X.520, ub-common-name)."""

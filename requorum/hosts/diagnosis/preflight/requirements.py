@@ -9,10 +9,10 @@ import shlex
 import stat
 from collections.abc import Iterable
 
+from requorum.common.problems import Problem
 from requorum.etcd.versions import capabilities, release_of
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.requirements import PACKAGE_OF, Denied
-from requorum.problems import Problem
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.requirements import PACKAGE_OF, Denied
 
 _SANDBOX = ("unshare", "setpriv", "mount", "ip")
 _FETCH = ("tar", "gzip")

@@ -11,16 +11,16 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from requorum import invocation
-from requorum.diagnosis.ending import definition_of
-from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.diagnosis.wording import command, lines, names_of
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.running import RESERVED_FILES, FailedUrl, RunningEtcd
-from requorum.facts.network.peers import Outcome
-from requorum.parsing.secrets import HARMLESS_SETTINGS
-from requorum.parsing.urls import THIS_MACHINE, host_of
-from requorum.problems import Problem
+from requorum.common import invocation
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.ending import definition_of
+from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
+from requorum.hosts.diagnosis.wording import command, lines, names_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.running import RESERVED_FILES, FailedUrl, RunningEtcd
+from requorum.hosts.facts.network.peers import Outcome
 
 _RESTART = "To apply that, restart one member at a time."
 _NO_RESTART = "That applies from etcd's next start. Requorum could not establish that a restart is safe now."

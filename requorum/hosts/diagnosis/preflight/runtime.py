@@ -1,12 +1,12 @@
-"""Check how etcd is run on each host. What is specific to one runtime comes from `facts.machine.advisor`."""
+"""Check how etcd is run on each host. What is specific to one runtime comes from `HostFacts.advisor`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member
 
 
 def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Problem]:

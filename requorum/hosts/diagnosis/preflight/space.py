@@ -9,11 +9,11 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum.audit.text import plural, size
-from requorum.diagnosis.wording import lines
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import FULL_DISK_ERRORS, MIN_FREE_BYTES, MIN_FREE_INODES, Room
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.common.text import plural, size
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.facts.host import HostFacts
+from requorum.remote.probes.disk import FULL_DISK_ERRORS, MIN_FREE_BYTES, MIN_FREE_INODES, Room
 
 SEGMENT = 64 << 20
 """The bytes that etcd preallocates for a WAL segment."""

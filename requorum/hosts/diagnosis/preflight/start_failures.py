@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from requorum.diagnosis.hazards.misplaced_data import describe_other_data
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.capacity import has_alarm
-from requorum.diagnosis.preflight.clocks import Clock
-from requorum.diagnosis.preflight.space import check_not_full
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.tls.clocks import Clock
 from requorum.etcd.versions import release_of, shown
-from requorum.facts.host import HostFacts
-from requorum.facts.network.addresses import listens_at
-from requorum.facts.pki.certificates import is_address
-from requorum.facts.state.api import Member
-from requorum.parsing.urls import host_of
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_other_data
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm
+from requorum.hosts.diagnosis.preflight.space import check_not_full
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.network.addresses import listens_at
+from requorum.hosts.facts.pki.certificates import is_address
+from requorum.hosts.facts.state.api import Member
 
 GONE = "its data is gone"
 _ACCEPTS_NEWER = "next-cluster-version-compatible"

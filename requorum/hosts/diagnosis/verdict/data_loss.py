@@ -5,23 +5,23 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.histories import has_history
-from requorum.diagnosis.assessment.origins import find_blank_voters
-from requorum.diagnosis.hazards.blockers import forced_data_unavailable
-from requorum.diagnosis.hazards.misplaced_data import describe_unused_copies
-from requorum.diagnosis.lineage import is_half_forced, removals
-from requorum.diagnosis.loss import NO_LOSS, SINCE_FORCED, Loss
-from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
-from requorum.diagnosis.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
-from requorum.diagnosis.wording import as_sentence, lines, names_of, set_lost
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
-from requorum.facts.state.api import MemberList
-from requorum.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.assessment.histories import has_history
+from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
+from requorum.hosts.diagnosis.hazards.blockers import forced_data_unavailable
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_unused_copies
+from requorum.hosts.diagnosis.lineage import is_half_forced, removals
+from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
+from requorum.hosts.diagnosis.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
+from requorum.hosts.diagnosis.wording import as_sentence, lines, names_of, set_lost
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
+from requorum.hosts.facts.state.api import MemberList
+from requorum.hosts.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
-from requorum.parsing.urls import host_of
-from requorum.problems import Evidence, Problem
+from requorum.run.loss import NO_LOSS, SINCE_FORCED, Loss
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ The survivor is chosen in three steps. Each keeps the most data, unless `consent
    the others lack, the operator must choose between a salvage and their loss.
 3. If the other voters serve, or are a majority that can be started, all of them keep their data. The survivor is then only
    the host through which the cluster is managed: that of an unfinished recovery, the leader, or the first to be started.
-   Otherwise `diagnosis.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
+   Otherwise `hosts.diagnosis.assessment.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
    from it. If the newest data cannot be forced, it asks for a salvage.
 
 The diagnosis does no I/O, except through `Means.compare`.
@@ -23,28 +23,28 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.diagnosis.assessment.histories import History
-from requorum.diagnosis.assessment.hosts import Standing, assess_discarded, note_interference
-from requorum.diagnosis.assessment.means import NO_MEANS, Means
-from requorum.diagnosis.assessment.origins import is_empty_control_plane
-from requorum.diagnosis.assessment.rejoined import find_rejoined_voters
-from requorum.diagnosis.assessment.selection import Selection, select_history
-from requorum.diagnosis.bump import find_interrupted_swap
-from requorum.diagnosis.hazards.hidden_data import with_hidden_data
-from requorum.diagnosis.hazards.misplaced_data import with_chosen_copy
-from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
-from requorum.diagnosis.lineage import find_stale_members
-from requorum.diagnosis.loss import SINCE_FORCED, Loss
-from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.restores import find_resumable
-from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.diagnosis.verdict import evidence, moves, rules, with_quorum, without_quorum
-from requorum.diagnosis.verdict.members import Hosts, Surveyed, classify
-from requorum.diagnosis.verdict.names import Verdict as Verdict
-from requorum.diagnosis.verdict.result import Diagnosis as Diagnosis
-from requorum.diagnosis.verdict.result import in_order, roles_alone, unproven
-from requorum.diagnosis.verdict.rules import first_objection
+from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.hosts.diagnosis.assessment.hosts import Standing, assess_discarded, note_interference
+from requorum.hosts.diagnosis.assessment.means import NO_MEANS, Means
+from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
+from requorum.hosts.diagnosis.assessment.rejoined import find_rejoined_voters
+from requorum.hosts.diagnosis.assessment.selection import Selection, select_history
+from requorum.hosts.diagnosis.bump import find_interrupted_swap
+from requorum.hosts.diagnosis.hazards.hidden_data import with_hidden_data
+from requorum.hosts.diagnosis.hazards.misplaced_data import with_chosen_copy
+from requorum.hosts.diagnosis.keep_stopped import stale_member_problems, stays_stopped
+from requorum.hosts.diagnosis.lineage import find_stale_members
+from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.restores import find_resumable
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
+from requorum.hosts.diagnosis.verdict import evidence, moves, rules, with_quorum, without_quorum
+from requorum.hosts.diagnosis.verdict.members import Hosts, Surveyed, classify
+from requorum.hosts.diagnosis.verdict.result import Diagnosis as Diagnosis
+from requorum.hosts.diagnosis.verdict.result import in_order, roles_alone, unproven
+from requorum.hosts.diagnosis.verdict.rules import first_objection
 from requorum.inventory import Inventory
+from requorum.run.loss import SINCE_FORCED, Loss
+from requorum.run.verdict import Verdict as Verdict
 
 
 def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -> Diagnosis:

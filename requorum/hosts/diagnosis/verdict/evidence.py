@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.ending import describe_state
-from requorum.diagnosis.hazards.deleted_data import check_data_directory
-from requorum.diagnosis.hazards.left_behind import describe_data_left_behind
-from requorum.diagnosis.lineage import is_freshly_bootstrapped
-from requorum.diagnosis.preflight.running import describe_quorum_of, is_in_quorum
-from requorum.diagnosis.preflight.start_failures import describe_unusable_data
-from requorum.diagnosis.restores import find_superseded
-from requorum.diagnosis.unreachable import addresses_of_member, describe_listeners
-from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum
-from requorum.diagnosis.verdict.unstarted import describe_unstarted
-from requorum.diagnosis.wording import Routine, as_sentence, member_name, member_names, names_of
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.without_member import NO_MEMBER, HostWithoutMember, describe_lost
+from requorum.hosts.diagnosis.ending import describe_state
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.hosts.diagnosis.hazards.left_behind import describe_data_left_behind
+from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
+from requorum.hosts.diagnosis.preflight.running import describe_quorum_of, is_in_quorum
+from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data
+from requorum.hosts.diagnosis.restores import find_superseded
+from requorum.hosts.diagnosis.unreachable import addresses_of_member, describe_listeners
+from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum
+from requorum.hosts.diagnosis.verdict.unstarted import describe_unstarted
+from requorum.hosts.diagnosis.wording import Routine, as_sentence, member_name, member_names, names_of
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, describe_lost
 
 NO_QUORUM = Routine("No member responds to a linearizable read.")
 

@@ -11,9 +11,11 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cached_property
 
-from requorum.consent import LossKind
-from requorum.diagnosis.assessment.excess import Excess, find_excess, find_kept, find_undecided
-from requorum.diagnosis.assessment.hosts import (
+from requorum.common.consent import LossKind
+from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.membership import quorum_of, voters_of
+from requorum.hosts.diagnosis.assessment.excess import Excess, find_excess, find_kept, find_undecided
+from requorum.hosts.diagnosis.assessment.hosts import (
     BOOTSTRAPPED,
     OTHER_HISTORY,
     REQUESTED,
@@ -23,11 +25,12 @@ from requorum.diagnosis.assessment.hosts import (
     find_begun_replacements,
     find_sound,
 )
-from requorum.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
-from requorum.diagnosis.assessment.versions import Disagreement, find_disagreement
-from requorum.diagnosis.hazards.misplaced_data import is_empty_host
-from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
-from requorum.diagnosis.lineage import (
+from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
+from requorum.hosts.diagnosis.assessment.survivor import Candidate, candidates
+from requorum.hosts.diagnosis.assessment.versions import Disagreement, find_disagreement
+from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.hosts.diagnosis.hazards.stale_copies import drop_stale_copies
+from requorum.hosts.diagnosis.lineage import (
     JoinRollback,
     can_follow,
     find_stale_members,
@@ -35,23 +38,20 @@ from requorum.diagnosis.lineage import (
     own_id,
     unfinished_join_rollback,
 )
-from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.diagnosis.preflight.stopped import check_running, has_failed, is_to_start
-from requorum.diagnosis.restores import find_restored_cluster
-from requorum.diagnosis.survivor import Candidate, candidates
-from requorum.diagnosis.unreachable import Survey, is_declared_lost, reached_hosts
-from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
-from requorum.diagnosis.verdict.unstarted import (
+from requorum.hosts.diagnosis.preflight.start_failures import hosts_with_alarm
+from requorum.hosts.diagnosis.preflight.stopped import check_running, has_failed, is_to_start
+from requorum.hosts.diagnosis.restores import find_restored_cluster
+from requorum.hosts.diagnosis.unreachable import Survey, is_declared_lost, reached_hosts
+from requorum.hosts.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
+from requorum.hosts.diagnosis.verdict.unstarted import (
     accepts_connections,
     is_in_every_quorum,
     is_unannounced,
     unstarted_on_disk,
 )
-from requorum.etcd.storage.backend import DbMember
-from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member, MemberList
-from requorum.facts.without_member import emptied_hosts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member, MemberList
+from requorum.hosts.facts.without_member import emptied_hosts
 from requorum.inventory import Inventory
 
 

@@ -1,4 +1,4 @@
-"""What the members that have moved mean for the verdict. `diagnosis.addresses` recognizes a move."""
+"""What the members that have moved mean for the verdict. `hosts.diagnosis.addresses` recognizes a move."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from ipaddress import ip_address
 
-from requorum.diagnosis.addresses import hosts_in, is_anywhere, missing_listen_addresses
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.certificates import certificate_orders
-from requorum.diagnosis.preflight.start_failures import check_peer_listener, check_peer_urls
-from requorum.diagnosis.verdict.members import Hosts, Outage, Quorum
-from requorum.diagnosis.wording import RERUN, lines, names_of
+from requorum.common.problems import Problem
 from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.config.values import split_urls
-from requorum.facts.host import HostFacts
-from requorum.facts.network.addresses import ADDRESS_SETTINGS, Move
-from requorum.facts.pki.certificates import PAIRS
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.addresses import hosts_in, is_anywhere, missing_listen_addresses
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
+from requorum.hosts.diagnosis.preflight.start_failures import check_peer_listener, check_peer_urls
+from requorum.hosts.diagnosis.verdict.members import Hosts, Outage, Quorum
+from requorum.hosts.diagnosis.wording import RERUN, lines, names_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.network.addresses import ADDRESS_SETTINGS, Move
+from requorum.hosts.facts.pki.certificates import PAIRS
 
 
 def _moved(hosts: Hosts) -> list[tuple[HostFacts, Move]]:

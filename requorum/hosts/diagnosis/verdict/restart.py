@@ -10,22 +10,23 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import Standing
-from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
-from requorum.diagnosis.keep_stopped import emptied_voter_problems
-from requorum.diagnosis.lineage import can_follow, removed_by
-from requorum.diagnosis.loss import Loss
-from requorum.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
-from requorum.diagnosis.preflight.space import check_not_full
-from requorum.diagnosis.preflight.start_failures import (
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.etcd.storage.membership import quorum_of, voters_of
+from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.hazards.misplaced_data import has_unverified_copy
+from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
+from requorum.hosts.diagnosis.lineage import can_follow, removed_by
+from requorum.hosts.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
+from requorum.hosts.diagnosis.preflight.space import check_not_full
+from requorum.hosts.diagnosis.preflight.start_failures import (
     check_certificates,
     down_reasons,
     in_start_order,
     lacks_usable_data,
 )
-from requorum.diagnosis.preflight.stopped import (
+from requorum.hosts.diagnosis.preflight.stopped import (
     check_running,
     check_startable,
     describe_failure,
@@ -39,21 +40,15 @@ from requorum.diagnosis.preflight.stopped import (
     is_to_start,
     recorded_start,
 )
-from requorum.diagnosis.unreachable import (
-    Survey,
-    expected_host,
-    shows_signs_of_life,
-    unreachable_member_problem,
-)
-from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
-from requorum.diagnosis.verdict.moves import cannot_listen, without_moved
-from requorum.diagnosis.verdict.names import Verdict
-from requorum.diagnosis.verdict.result import ChosenForce, Diagnosis, in_order
-from requorum.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
-from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member, MemberList
-from requorum.problems import REBUILD, Evidence, Problem
+from requorum.hosts.diagnosis.unreachable import Survey, expected_host, shows_signs_of_life, unreachable_member_problem
+from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
+from requorum.hosts.diagnosis.verdict.moves import cannot_listen, without_moved
+from requorum.hosts.diagnosis.verdict.result import ChosenForce, Diagnosis, in_order
+from requorum.hosts.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member, MemberList
+from requorum.run.loss import Loss
+from requorum.run.verdict import Verdict
 
 _NOT_IN_THIS_RUN = (
     "`requorum recover` starts stopped members. A copy of the runbook needs test_stopped_members.py for that."

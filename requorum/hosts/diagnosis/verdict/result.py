@@ -6,22 +6,22 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from requorum.diagnosis.assessment.excess import Excess
-from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing
-from requorum.diagnosis.bump import BumpPlan
-from requorum.diagnosis.loss import Loss
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.restores import RestorePlan
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.members import Surveyed, may_join
-from requorum.diagnosis.verdict.names import Verdict
+from requorum.common.problems import Problem
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.facts.marker import RepairWork, Restore
-from requorum.facts.state.api import Member
+from requorum.hosts.diagnosis.assessment.excess import Excess
+from requorum.hosts.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing
+from requorum.hosts.diagnosis.bump import BumpPlan
+from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.members import Surveyed, may_join
+from requorum.hosts.facts.marker import RepairWork, Restore
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
-from requorum.problems import Problem
+from requorum.run.loss import Loss
+from requorum.run.patroni.plan import PatroniPlan
+from requorum.run.verdict import Verdict
 
 Plan = TypeVar("Plan")
 

@@ -11,27 +11,31 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.excess import ask_about_excess
-from requorum.diagnosis.assessment.histories import has_history
-from requorum.diagnosis.assessment.hosts import Standing
-from requorum.diagnosis.assessment.means import REPLACE
-from requorum.diagnosis.assessment.origins import is_empty_control_plane
-from requorum.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data
-from requorum.diagnosis.keep_stopped import emptied_voter_problems
-from requorum.diagnosis.lineage import fenced_without_marker, find_stale_members
-from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
-from requorum.diagnosis.preflight.running import check_process, is_in_quorum
-from requorum.diagnosis.preflight.runtime import runtime_conflicts
-from requorum.diagnosis.preflight.start_failures import (
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.parsing import urls
+from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.membership import quorum_of, voters_of
+from requorum.hosts.diagnosis.assessment.excess import ask_about_excess
+from requorum.hosts.diagnosis.assessment.histories import has_history
+from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.assessment.means import REPLACE
+from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
+from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
+from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data
+from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
+from requorum.hosts.diagnosis.lineage import fenced_without_marker, find_stale_members
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
+from requorum.hosts.diagnosis.preflight.running import check_process, is_in_quorum
+from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.hosts.diagnosis.preflight.start_failures import (
     check_certificates,
     describe_unusable_data,
     hosts_with_alarm,
 )
-from requorum.diagnosis.preflight.stopped import check_running, is_stopped, is_to_start
-from requorum.diagnosis.survivor import ask_for_salvage
-from requorum.diagnosis.unreachable import (
+from requorum.hosts.diagnosis.preflight.stopped import check_running, is_stopped, is_to_start
+from requorum.hosts.diagnosis.unreachable import (
     addresses_of_host,
     connection_problems,
     is_declared_lost,
@@ -41,10 +45,10 @@ from requorum.diagnosis.unreachable import (
     unreachable_host_problem,
     unreachable_member_problem,
 )
-from requorum.diagnosis.verdict.data_loss import unaccepted_losses
-from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, Surveyed
-from requorum.diagnosis.verdict.restart import can_leave_unreachable, can_restart, check_failed_member
-from requorum.diagnosis.wording import (
+from requorum.hosts.diagnosis.verdict.data_loss import unaccepted_losses
+from requorum.hosts.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, Surveyed
+from requorum.hosts.diagnosis.verdict.restart import can_leave_unreachable, can_restart, check_failed_member
+from requorum.hosts.diagnosis.wording import (
     RERUN,
     as_sentence,
     lines,
@@ -55,12 +59,8 @@ from requorum.diagnosis.wording import (
     selection,
     set_lost,
 )
-from requorum.etcd.storage.backend import DbMember
-from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.v2_api import V3_DOWN_ADVICE
-from requorum.parsing import urls
-from requorum.problems import REBUILD, Evidence, Problem
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.v2_api import V3_DOWN_ADVICE
 
 Subject = TypeVar("Subject")
 Rule = Callable[[Subject], list[Problem]]

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from requorum.diagnosis.endpoints import pending_client_work
-from requorum.diagnosis.preflight.hosts import manual_force_flags
-from requorum.diagnosis.preflight.runtime import pending_probes
-from requorum.diagnosis.unreachable import shows_signs_of_life
-from requorum.diagnosis.verdict import evidence, moves, restart, rules
-from requorum.diagnosis.verdict.data_loss import loss_with_quorum
-from requorum.diagnosis.verdict.members import Hosts, MemberState, Quorum, classify_quorum, find_emptied_joiners
-from requorum.diagnosis.verdict.names import Verdict
-from requorum.diagnosis.verdict.result import Diagnosis, in_order, unproven
-from requorum.diagnosis.verdict.rules import all_objections, first_objection
-from requorum.diagnosis.wording import member_name
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import MemberList
+from requorum.hosts.diagnosis.endpoints import pending_client_work
+from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
+from requorum.hosts.diagnosis.preflight.runtime import pending_probes
+from requorum.hosts.diagnosis.unreachable import shows_signs_of_life
+from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
+from requorum.hosts.diagnosis.verdict.data_loss import loss_with_quorum
+from requorum.hosts.diagnosis.verdict.members import Hosts, MemberState, Quorum, classify_quorum, find_emptied_joiners
+from requorum.hosts.diagnosis.verdict.result import Diagnosis, in_order, unproven
+from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
+from requorum.hosts.diagnosis.wording import member_name
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import MemberList
+from requorum.run.verdict import Verdict
 
 
 def judge(hosts: Hosts) -> Diagnosis:

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.audit.text import plural
-from requorum.diagnosis.assessment.hosts import Standing
-from requorum.diagnosis.assessment.rejoined import is_about_to_serve
-from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
-from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Unread
-from requorum.diagnosis.preflight.running import is_in_quorum
-from requorum.diagnosis.survivor import Candidate, choose_survivor
-from requorum.diagnosis.unreachable import reached_hosts
-from requorum.diagnosis.verdict import evidence, moves, restart, rules
-from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
-from requorum.diagnosis.verdict.names import Verdict
-from requorum.diagnosis.verdict.result import ChosenForce, Diagnosis, roles_alone, unproven
-from requorum.diagnosis.verdict.rules import all_objections, first_objection
-from requorum.diagnosis.wording import Routine, acceptance, lines, member_name
-from requorum.facts.host import HostFacts
+from requorum.common.text import plural
+from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
+from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
+from requorum.hosts.diagnosis.preflight.running import is_in_quorum
+from requorum.hosts.diagnosis.unreachable import reached_hosts
+from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
+from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
+from requorum.hosts.diagnosis.verdict.result import ChosenForce, Diagnosis, roles_alone, unproven
+from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
+from requorum.hosts.diagnosis.wording import Routine, acceptance, lines, member_name
+from requorum.hosts.facts.host import HostFacts
+from requorum.run.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Unread
+from requorum.run.verdict import Verdict
 
 
 def judge(hosts: Hosts) -> Diagnosis:

@@ -12,9 +12,9 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.machine.process import IS_RUNNING, Process
-from requorum.facts.network import peers
-from requorum.facts.shell import CTL
+from requorum.hosts.facts.machine.process import IS_RUNNING, Process
+from requorum.hosts.facts.network import peers
+from requorum.hosts.facts.shell import CTL
 
 _SAMPLES = 7
 """They are half a second apart."""

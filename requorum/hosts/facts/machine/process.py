@@ -6,12 +6,12 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
+from requorum.common.parsing.secrets import redact_arguments, redact_assignment
 from requorum.etcd.config.model import FORCE_FLAG as FORCE_FLAG
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.etcd.config.values import is_true, parse_flags
-from requorum.facts.deployment.runtime import FIRST_ARGUMENT, PROXIES, is_workload
-from requorum.parsing.secrets import redact_arguments, redact_assignment
+from requorum.hosts.launchers.facts.runtime import FIRST_ARGUMENT, PROXIES, is_workload
 from requorum.remote.recording import filtered, omitted
 
 _DELETED = " (deleted)"
@@ -55,7 +55,7 @@ etcd keeps using its open files after their directory was deleted, moved, replac
 
 
 _IS_OWN = (
-    shell_script("facts/machine/process.sh")
+    shell_script("hosts/facts/machine/process.sh")
     + """
 is_exiting_at_fence() {  # succeeds if a supervisor has just started process $1 on a fenced data directory
   local fd stat up

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.facts.machine.disk import Room
+from requorum.remote.probes.disk import Room
 
 PACKAGES = {
     "coreutils": (
@@ -118,7 +118,7 @@ print_access() {
 """
 
 COMMAND = _DISKS + _SANDBOX + _ACCESS
-"""Shell: a part of the command of `facts.machine.system`, whose variables and functions it uses."""
+"""Shell: a part of the command of `hosts.facts.machine.system`, whose variables and functions it uses."""
 
 
 @dataclass(frozen=True, slots=True)

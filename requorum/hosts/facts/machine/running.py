@@ -13,12 +13,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.machine.process import Process
-from requorum.facts.network import peers
-from requorum.facts.network.peers import Outcome
-from requorum.facts.shell import CTL
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.network import peers
+from requorum.hosts.facts.network.peers import Outcome
+from requorum.hosts.facts.shell import CTL
 
 RESERVED_FILES = 150
 """etcd keeps this many of its open files for itself. Each client URL accepts connections up to the rest of the limit."""
@@ -86,7 +86,7 @@ def command(conf: EtcdConfig, process: Process, *, may_have_leader: bool) -> str
         arguments += [f"advertised={url}" for url in advertised]
         arguments += [f"listen={url}" for url in listening if url not in advertised]
         arguments += [f"metrics={url}" for url in metrics]
-    script = shell_script("facts/machine/running.sh")
+    script = shell_script("hosts/facts/machine/running.sh")
     return f"#: ask the running etcd\npid={process.pid}{CTL}{peers.ASK}set -- {shlex.join(arguments)}\n{script}"
 
 

@@ -7,17 +7,17 @@ import shlex
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
-from requorum.bundle import shell_script
-from requorum.facts.deployment.image_files import IMAGE_FILES
-from requorum.facts.deployment.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
-from requorum.facts.machine import requirements
-from requorum.facts.machine.disk import Room
-from requorum.facts.machine.nearby_data import NEARBY
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.machine.requirements import Provisions
-from requorum.facts.network.addresses import OWN_ADDRESSES, parse_addresses
-from requorum.facts.network.ports import LISTENERS, OTHER_PORTS, Listener, parse_listeners, parse_ports
-from requorum.facts.shell import NEEDED
+from requorum.common.bundle import shell_script
+from requorum.hosts.facts.machine import requirements
+from requorum.hosts.facts.machine.nearby_data import NEARBY
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.machine.requirements import Provisions
+from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses
+from requorum.hosts.facts.shell import NEEDED
+from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
+from requorum.hosts.launchers.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
+from requorum.remote.probes.disk import Room
+from requorum.remote.probes.ports import LISTENERS, OTHER_PORTS, Listener, parse_listeners, parse_ports
 
 BACKUP_STEM = "openshift-backup"
 BACKUP_PREFIX = f"{BACKUP_STEM}-"
@@ -117,8 +117,8 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + IS_RUNNING
         + OTHER_PORTS
         + NEARBY
-        + shell_script("facts/machine/volumes.sh")
-        + shell_script("facts/machine/unmounted.sh")
+        + shell_script("hosts/facts/machine/volumes.sh")
+        + shell_script("remote/probes/unmounted.sh")
         + (
             f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
             + f"backup_stem={BACKUP_STEM} aside_prefix={ASIDE_PREFIX}\n"

@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from enum import Enum
 from urllib.parse import urlsplit
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
 from requorum.etcd.config.model import EtcdConfig, is_url
-from requorum.facts.network.ports import SECONDS
-from requorum.facts.shell import NAMES, VALID
+from requorum.hosts.facts.shell import NAMES, VALID
+from requorum.remote.probes.ports import SECONDS
 
 ASK = (
     NAMES
     + VALID
-    + shell_script("facts/pki/same_subject.sh")
+    + shell_script("hosts/facts/pki/same_subject.sh")
     + f"limit={SECONDS}"
     + r"""
 inside=()

@@ -13,9 +13,9 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from requorum.facts.pki import kubeadm_pki
-from requorum.facts.pki.kubeadm_pki import KubeadmPki
-from requorum.facts.pki.pem import WITHOUT_KEYS
+from requorum.hosts.facts.pki import kubeadm_pki
+from requorum.hosts.facts.pki.kubeadm_pki import KubeadmPki
+from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
 
 FOLDER = "/etc/etcd/ca"
 CERTIFICATE, KEY, CONFIG = f"{FOLDER}/ca.crt", f"{FOLDER}/ca.key", f"{FOLDER}/openssl.cnf"

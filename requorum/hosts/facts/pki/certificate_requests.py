@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from dataclasses import dataclass
 
-from requorum.facts.pki.kubeadm_pki import CLIENTS
+from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 
 FOLDER = "/var/lib/requorum/certificates"
 KINDS = ("server", "peer", *CLIENTS)

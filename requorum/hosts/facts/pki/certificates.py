@@ -15,18 +15,18 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from requorum import bundle, invocation
+from requorum.common import bundle, invocation
+from requorum.common.problems import Problem
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
-from requorum.facts.deployment.preamble import variable_of
-from requorum.facts.deployment.runtime import FIND
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.network import peers
-from requorum.facts.pki.ca import certificates_of, is_valid, public_pem
-from requorum.facts.pki.pem import WITHOUT_KEYS
-from requorum.facts.shell import CTL
-from requorum.problems import Problem
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.network import peers
+from requorum.hosts.facts.pki.ca import certificates_of, is_valid, public_pem
+from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.facts.preamble import variable_of
+from requorum.hosts.launchers.facts.runtime import FIND
 
 RENAME_CA_SETTINGS = (
     r"sed -i --follow-symlinks -E 's/^ETCD_(PEER_)?CA_FILE=(.*)/ETCD_\1TRUSTED_CA_FILE=\2\nETCD_\1CLIENT_CERT_AUTH=true/' "
@@ -99,7 +99,7 @@ _SETTINGS = [setting for pair in (*PAIRS.values(), *OUTGOING.values()) for setti
 _VARIABLES = {variable_of(setting).upper(): setting for setting in _SETTINGS}
 """The setting behind each variable that COMMAND prints."""
 
-LOADED = f"{CTL}{IS_RUNNING}load_ask() {{\n{peers.ASK}}}\n{bundle.shell_script('facts/pki/loaded.sh')}"
+LOADED = f"{CTL}{IS_RUNNING}load_ask() {{\n{peers.ASK}}}\n{bundle.shell_script('hosts/facts/pki/loaded.sh')}"
 """Shell: prints the kinds whose files the running etcd has not loaded."""
 
 COMMAND = (
@@ -242,7 +242,7 @@ class Certificates:
         return bool(trusted_by(server, bundle)) and not trusted_by(peer, bundle)
 
     def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
-        """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
+        """Check that the member accepts the certificate with which Requorum queries it (see `requorum.hosts.facts.shell`)."""
         server = PAIRS["server"]
         own = [file for file in (self.file(PAIRS["peer"].cert), self.file(server.cert)) if file]
         ca, bundle = self.file(server.ca), self.certificates_in(server.ca)

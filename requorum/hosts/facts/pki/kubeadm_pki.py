@@ -7,9 +7,9 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment.runtime import FIND
-from requorum.facts.pki.pem import WITHOUT_KEYS
+from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts.runtime import FIND
 
 HEALTHCHECK, API_SERVER = "healthcheck-client", "apiserver-etcd-client"
 CLIENTS = {HEALTHCHECK: "kube-etcd-healthcheck-client", API_SERVER: "kube-apiserver-etcd-client"}

@@ -6,10 +6,10 @@ import json
 from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.deployment.runtime import FIND
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.shell import CTL
-from requorum.facts.state.key_pages import PAGES
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.key_pages import PAGES
+from requorum.hosts.launchers.facts.runtime import FIND
 
 NOT_ACCEPTING = r"""
 deaf() {  # succeeds if connections to the client port stay queued for `$1` tenths of a second and none is accepted

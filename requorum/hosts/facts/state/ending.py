@@ -14,11 +14,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import takewhile
 
-from requorum.facts.deployment.preamble import TLS_FILES, variable_of
-from requorum.facts.deployment.runtime import LOG
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.state.service_log import FATAL
-from requorum.parsing.etcd_log import readable_log
+from requorum.common.parsing.etcd_log import readable_log
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.state.service_log import FATAL
+from requorum.hosts.launchers.facts.preamble import TLS_FILES, variable_of
+from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.remote.recording import recorded_errors
 
 RECENT_SECONDS = 600

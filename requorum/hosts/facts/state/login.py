@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from requorum.facts.pki.certificates import missing_usages
-from requorum.facts.shell import CTL, PROBE
-from requorum.facts.state.api import AUTH_ERRORS
+from requorum.hosts.facts.pki.certificates import missing_usages
+from requorum.hosts.facts.shell import CTL, PROBE
+from requorum.hosts.facts.state.api import AUTH_ERRORS
 
 CERTIFICATE_COMMAND = (
     "#: the client certificate\n"

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 
+from requorum.common.parsing import etcd_messages as messages
+from requorum.common.parsing.etcd_log import readable_log
+from requorum.common.parsing.etcd_messages import any_of
+from requorum.common.parsing.urls import HIDDEN
 from requorum.etcd.storage.data_dir import Crash
-from requorum.facts.deployment.runtime import LOG
-from requorum.facts.machine.process import IS_RUNNING, Process
-from requorum.parsing import etcd_messages as messages
-from requorum.parsing.etcd_log import readable_log
-from requorum.parsing.etcd_messages import any_of
-from requorum.parsing.urls import HIDDEN
+from requorum.hosts.facts.machine.process import IS_RUNNING, Process
+from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.remote.recording import recorded_errors
 
 FATAL = (

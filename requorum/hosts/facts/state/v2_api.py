@@ -9,15 +9,15 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from requorum import bundle
+from requorum.common import bundle
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
 from requorum.etcd.versions import capabilities
-from requorum.facts.deployment.runtime import FIND
-from requorum.facts.machine.process import IS_RUNNING, Process
-from requorum.facts.machine.service import Unit
-from requorum.facts.shell import CTL
-from requorum.facts.state.api import MemberList
+from requorum.hosts.facts.machine.process import IS_RUNNING, Process
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.api import MemberList
+from requorum.hosts.launchers.facts.runtime import FIND
+from requorum.hosts.launchers.facts.service import Unit
 
 CTL2 = r"""
 ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the credentials of `ctl`

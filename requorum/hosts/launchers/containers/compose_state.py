@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.facts.containers.docker import ENGINE, FENCE, FORCE, LABEL
+from requorum.hosts.launchers.containers.docker import ENGINE, FENCE, FORCE, LABEL
 
 FUNCTION = (
     ENGINE

@@ -12,12 +12,12 @@ from functools import lru_cache
 
 import yaml
 
-from requorum.facts.containers.mounts import Volumes
-from requorum.parsing import bounded_yaml
-from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, locate_error, without_tabs
-from requorum.parsing.pod_manifest import ManifestError as ManifestError
-from requorum.parsing.pod_manifest import etcd_container, mounts_of, root_of
-from requorum.parsing.yaml_nodes import child
+from requorum.common.parsing import bounded_yaml
+from requorum.common.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, locate_error, without_tabs
+from requorum.common.parsing.pod_manifest import ManifestError as ManifestError
+from requorum.common.parsing.pod_manifest import etcd_container, mounts_of, root_of
+from requorum.common.parsing.yaml_nodes import child
+from requorum.hosts.launchers.containers.mounts import Volumes
 
 SAVED_MANIFEST = "/var/lib/requorum/etcd.yaml"
 """Where a recovery saves the original manifest until the liveness probe is restored."""

@@ -7,10 +7,10 @@ import binascii
 import shlex
 from dataclasses import dataclass
 
+from requorum.common.parsing.errors import FileContentError
 from requorum.etcd.config.env_file import PATH
-from requorum.facts.containers import manifest
-from requorum.facts.containers.manifest import SAVED_MANIFEST, Manifest
-from requorum.parsing.errors import FileContentError
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST, Manifest
 
 _MAYBE_ETCD = r"""
 maybe_etcd_pod() {  # YAML or JSON: keys and values may be quoted, in braces, or on separate lines

@@ -6,24 +6,32 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from requorum.engine.survey import launchers
-from requorum.engine.survey.observation import observe, recorded_launcher
+from requorum.common.problems import Problem
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig, Launch, host_path
-from requorum.etcd.config.observed import RECORD, launcher_of
-from requorum.facts.containers.docker import DOCKER, Container
-from requorum.facts.deployment import companions, compose_members, config_files, discovery, foreign, member_container
-from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import (
+from requorum.hosts.launchers.containers.docker import DOCKER, Container
+from requorum.hosts.launchers.discovery import launchers
+from requorum.hosts.launchers.discovery.observation import observe, recorded_launcher
+from requorum.hosts.launchers.facts import (
+    companions,
+    compose_members,
+    config_files,
+    discovery,
+    foreign,
+    member_container,
+)
+from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.discovery_errors import (
     DiscoveryError,
     UnreadFileError,
     advise_commands,
     unknown_launcher,
 )
-from requorum.facts.deployment.launcher_questions import all_containers, ask, first_questions, podman_containers
-from requorum.facts.deployment.offline import find_data_dir
-from requorum.facts.deployment.resolve import (
+from requorum.hosts.launchers.facts.launcher_questions import all_containers, ask, first_questions, podman_containers
+from requorum.hosts.launchers.facts.observed import RECORD, launcher_of
+from requorum.hosts.launchers.facts.offline import find_data_dir
+from requorum.hosts.launchers.facts.resolve import (
     SET_UNIT,
     Deployment,
     OpaqueUnitError,
@@ -35,9 +43,8 @@ from requorum.facts.deployment.resolve import (
     member_launches,
     passes_usual_file,
 )
-from requorum.facts.deployment.runtime import KUBELET
+from requorum.hosts.launchers.facts.runtime import KUBELET
 from requorum.inventory.model import EtcdHost, Launching
-from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError
 from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
 

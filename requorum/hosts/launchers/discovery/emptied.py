@@ -6,16 +6,16 @@ import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from requorum import bundle
-from requorum.engine.emptied.facts import STEPS_FILE, search_data
-from requorum.engine.survey.discovery import Hints, discover
+from requorum.common import bundle
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.observation import DIRECTORY
-from requorum.facts.deployment.discovery_errors import DiscoveryError
-from requorum.facts.deployment.resolve import Deployment
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.without_member import EmptiedHost
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.without_member import EmptiedHost
+from requorum.hosts.launchers.discovery.discover import Hints, discover
+from requorum.hosts.launchers.discovery.emptied_facts import STEPS_FILE, search_data
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.resolve import Deployment
 from requorum.inventory.model import Launching
 from requorum.remote import Remote, harmless
 

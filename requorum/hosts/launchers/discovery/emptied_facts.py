@@ -12,13 +12,13 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from requorum.bundle import shell_script
-from requorum.engine.survey.member_data import read_data
+from requorum.common.bundle import shell_script
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.machine.nearby_data import SECONDS
-from requorum.facts.state.database import read_database
+from requorum.hosts.facts.machine.nearby_data import SECONDS
+from requorum.hosts.survey.member_data import read_data
 from requorum.remote import Remote, harmless
+from requorum.remote.probes.database import read_database
 
 STEPS_FILE = "test_emptied_hosts.py"
 
@@ -57,7 +57,7 @@ def search_data(remote: Remote, data_dir: str = "", wal_dir: str = "", foreign: 
     known = [path for path in (data_dir, wal_dir) if path]
     roots = [*known, posixpath.dirname(data_dir)] if data_dir else ["/"]
     calls = f"find_data {SECONDS} {shlex.join(roots)}\nfind_unmounted\n"
-    script = f"#: search for etcd's data\n{shell_script('engine/emptied/search.sh')}{calls}"
+    script = f"#: search for etcd's data\n{shell_script('hosts/launchers/discovery/search.sh')}{calls}"
     answers: dict[str, list[str]] = {}
     for line in remote.run(harmless(script), seconds=SECONDS + 20).stdout.splitlines():
         topic, _, value = line.partition("=")

@@ -12,24 +12,24 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
-from requorum.engine.survey.observation import Started
+from requorum.common.problems import Problem
 from requorum.etcd.config import command as unit_command
 from requorum.etcd.config.model import ConfigError, EtcdConfig
-from requorum.etcd.config.observed import Launcher
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
-from requorum.facts.containers.docker import DOCKER, Container, is_member_command, members
-from requorum.facts.deployment import foreign, supervisord
-from requorum.facts.deployment.container_data import data_in_plain_container
-from requorum.facts.deployment.discovery import MEMBER_NAME, Candidate, Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError, advise_commands, unknown_launcher
-from requorum.facts.deployment.launcher_questions import answers_about, read_scripts, script_paths, unit_commands
-from requorum.facts.deployment.offline import find_data_dir
-from requorum.facts.deployment.resolve import is_opaque, require_data_on_host
-from requorum.facts.deployment.runtime import PROXIES, SERVICE
-from requorum.facts.deployment.supervisord import Program
+from requorum.hosts.launchers.containers.docker import DOCKER, Container, is_member_command, members
+from requorum.hosts.launchers.discovery.observation import Started
+from requorum.hosts.launchers.facts import foreign, supervisord
+from requorum.hosts.launchers.facts.container_data import data_in_plain_container
+from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Candidate, Discovered
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, advise_commands, unknown_launcher
+from requorum.hosts.launchers.facts.launcher_questions import answers_about, read_scripts, script_paths, unit_commands
+from requorum.hosts.launchers.facts.observed import Launcher
+from requorum.hosts.launchers.facts.offline import find_data_dir
+from requorum.hosts.launchers.facts.resolve import is_opaque, require_data_on_host
+from requorum.hosts.launchers.facts.runtime import PROXIES, SERVICE
+from requorum.hosts.launchers.facts.supervisord import Program
 from requorum.inventory.model import Launching
-from requorum.problems import Problem
 
 _ENGINE = re.compile(r"\b(docker|podman)\b")
 _OTHER_SUBCOMMAND = r"\s(?:network|volume|secret|pod|start|exec)\s"

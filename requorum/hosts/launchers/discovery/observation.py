@@ -10,26 +10,33 @@ import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from requorum.engine.survey.member_data import read_data
-from requorum.engine.survey.observation_sources import LAST_START, Definition, Logged, Sources
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import Problem
 from requorum.etcd.config import other_members
 from requorum.etcd.config.model import FORCE_FLAG, URL_SETTINGS, ConfigError, EtcdConfig, Launch, require_valid_urls
 from requorum.etcd.config.observation import DIRECTORY, OF_THE_PROCESS, PROGRAM, USER, Observation, combine
-from requorum.etcd.config.observed import RECORD, START_OUTPUT, Launcher, ObservedSource, launcher_of, parse_record
 from requorum.etcd.config.values import PEER_URLS, TLS_FILES, default_data_dir, default_wal_dir, split_urls
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.containers.docker import Container
-from requorum.facts.deployment import observation_peers as others
-from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnknownSettings
-from requorum.facts.deployment.observation_commands import Started as Started
-from requorum.facts.deployment.observation_commands import find_redirections, find_unit
-from requorum.facts.deployment.start_command import check_start_command
-from requorum.facts.state.database import read_database
-from requorum.parsing.urls import host_of
-from requorum.problems import Problem
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.discovery.observation_sources import LAST_START, Definition, Logged, Sources
+from requorum.hosts.launchers.facts import observation_peers as others
+from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnknownSettings
+from requorum.hosts.launchers.facts.observation_commands import Started as Started
+from requorum.hosts.launchers.facts.observation_commands import find_redirections, find_unit
+from requorum.hosts.launchers.facts.observed import (
+    RECORD,
+    START_OUTPUT,
+    Launcher,
+    ObservedSource,
+    launcher_of,
+    parse_record,
+)
+from requorum.hosts.launchers.facts.start_command import check_start_command
+from requorum.hosts.survey.member_data import read_data
 from requorum.remote import Remote
+from requorum.remote.probes.database import read_database
 
 _OF_THE_NEXT_START = ("quota-backend-bytes", "initial-cluster", "initial-cluster-state")
 """Requorum advises edits of these, which count before etcd is restarted."""

@@ -9,23 +9,23 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
 from requorum.etcd.config import command as parsed
 from requorum.etcd.config import start_journal, start_log
 from requorum.etcd.config.command import Command, Files, build_command
 from requorum.etcd.config.model import ConfigError, Launch, host_path
 from requorum.etcd.config.observation import DIRECTORY, PROGRAM, USER, Observation, agree, read_command
-from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.values import default_data_dir
-from requorum.facts.containers.docker import Container, is_container_group
-from requorum.facts.deployment import config_files
-from requorum.facts.deployment import observation_commands as calls
-from requorum.facts.deployment.discovery import SHARED_UNIT, Discovered
-from requorum.facts.deployment.discovery_errors import unreadable_file
-from requorum.facts.deployment.observation_commands import Started, UserCommand
-from requorum.facts.without_member import GUARD
+from requorum.hosts.facts.without_member import GUARD
+from requorum.hosts.launchers.containers.docker import Container, is_container_group
+from requorum.hosts.launchers.facts import config_files
+from requorum.hosts.launchers.facts import observation_commands as calls
+from requorum.hosts.launchers.facts.discovery import SHARED_UNIT, Discovered
+from requorum.hosts.launchers.facts.discovery_errors import unreadable_file
+from requorum.hosts.launchers.facts.observation_commands import Started, UserCommand
+from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
 from requorum.remote import Remote
 from requorum.remote.answers import parse_answer
 from requorum.remote.recording import filtered, omitted
@@ -79,7 +79,13 @@ class Sources:
         if not new:
             return False
         self._asked.update(new)
-        lines = [shell_script("facts/deployment/observation.sh"), "{", *map(shlex.join, new), "} 2>/dev/null", "true"]
+        lines = [
+            shell_script("hosts/launchers/facts/observation.sh"),
+            "{",
+            *map(shlex.join, new),
+            "} 2>/dev/null",
+            "true",
+        ]
         result = self.remote.run(filtered(config_files.command((), "\n".join(lines)), omitted), seconds=60)
         self.read |= parse_answer(self.remote.name, result, config_files.parse, "how etcd is started")
         return True

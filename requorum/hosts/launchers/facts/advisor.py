@@ -1,7 +1,7 @@
 """The runtime-specific questions that the rest of Requorum asks about a host.
 
-The survey attaches the host's runtime to its facts as `facts.machine.advisor`, so the diagnosis does not need to know
-which runtimes exist. The implementations are in `requorum.runtimes`.
+The survey attaches the host's runtime to its facts as `HostFacts.advisor`, so the diagnosis does not need to know
+which runtimes exist. The implementations are in `requorum.hosts.launchers.runtimes`.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Protocol, TypeVar
 
-from requorum.facts.machine.process import Process
-from requorum.parsing.env_file import Dialect
-from requorum.problems import Problem
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import Problem
+from requorum.hosts.facts.machine.process import Process
 
 Facts = TypeVar("Facts")
 """Always `HostFacts`, which contain the advisor and so cannot be imported here."""
@@ -37,7 +37,7 @@ class ProgramAdvice:
 
 
 class RuntimeAdvisor(Protocol[Facts]):
-    """The read-only half of `requorum.runtimes.base.Runtime`. Every method is a pure function of the facts."""
+    """The read-only half of `requorum.hosts.launchers.runtimes.base.Runtime`. Every method is a pure function of the facts."""
 
     name: ClassVar[str]
     """The value of the inventory's `etcd.runtime` that describes this runtime."""

@@ -6,11 +6,11 @@ import re
 from collections.abc import Collection
 
 from requorum.etcd.config.model import Launch
-from requorum.etcd.config.observed import Launcher
 from requorum.etcd.config.shell import SHELLS
-from requorum.facts.containers.docker import DOCKER, Container, is_container_group
-from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.runtime import KUBELET, NODE_UNITS
+from requorum.hosts.launchers.containers.docker import DOCKER, Container, is_container_group
+from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.observed import Launcher
+from requorum.hosts.launchers.facts.runtime import KUBELET, NODE_UNITS
 
 _AUXILIARY = re.compile(
     r"etcd(ctl|utl|[-_]?v?[\d.]*)"

@@ -12,16 +12,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from requorum.common.parsing.urls import THIS_MACHINE
+from requorum.common.problems import Problem
 from requorum.etcd.config.compose.project import Created, Project, Rendered, parse_rendered
 from requorum.etcd.config.model import ConfigError, is_url
-from requorum.facts.containers.docker import Container, is_member_command, members, signs_of
-from requorum.facts.deployment import container_engine
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import UnreadFileError
-from requorum.facts.deployment.offline import advise_while_serving, find_data_dir, salvage_command
-from requorum.parsing.urls import THIS_MACHINE
-from requorum.problems import Problem
+from requorum.hosts.launchers.containers.docker import Container, is_member_command, members, signs_of
+from requorum.hosts.launchers.facts import container_engine
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
+from requorum.hosts.launchers.facts.offline import advise_while_serving, find_data_dir, salvage_command
 
 GUIDE = "docs/guides/compose.md"
 _PEER_URL = re.compile(r"""initial[-_]advertise[-_]peer[-_]urls[= ]+["']?([^\s,"']+)""", re.IGNORECASE)

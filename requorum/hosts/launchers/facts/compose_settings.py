@@ -14,6 +14,7 @@ from dataclasses import replace
 
 import yaml
 
+from requorum.common.problems import Problem
 from requorum.etcd.config.compose.differences import changed_mounts, existing_mounts, find_differences
 from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered, parse_rendered
 from requorum.etcd.config.compose.source import ComposeSource
@@ -25,12 +26,11 @@ from requorum.etcd.config.model import (
     Volume,
     host_path,
 )
-from requorum.facts.containers.docker import ENGINE, Signs, is_member_command
-from requorum.facts.deployment import config_files, container_engine
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.container_data import Unmounted, data_in_container
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
-from requorum.problems import Problem
+from requorum.hosts.launchers.containers.docker import ENGINE, Signs, is_member_command
+from requorum.hosts.launchers.facts import config_files, container_engine
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.container_data import Unmounted, data_in_container
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
 
 _MAIN = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))

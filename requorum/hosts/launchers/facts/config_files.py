@@ -7,9 +7,9 @@ import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from requorum.common.parsing.file_secrets import redact_file
 from requorum.etcd.config.model import ConfigSource
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.parsing.file_secrets import redact_file
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.remote.recording import filtered, omitted
 
 

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from shlex import quote
 
+from requorum.common.problems import Problem
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import EtcdConfig, host_path
-from requorum.facts.containers.docker import Container
-from requorum.facts.containers.manifest import Manifest
-from requorum.facts.containers.mounts import Volumes
-from requorum.problems import Problem
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.containers.manifest import Manifest
+from requorum.hosts.launchers.containers.mounts import Volumes
 
 
 @dataclass(frozen=True)

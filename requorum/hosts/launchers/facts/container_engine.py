@@ -10,12 +10,12 @@ import json
 import shlex
 from collections.abc import Iterable
 
+from requorum.common.problems import Problem
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.model import Volume, directory_of
-from requorum.facts.containers.docker import DOCKER, ENGINE, START_ALONE
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError
-from requorum.problems import Problem
+from requorum.hosts.launchers.containers.docker import DOCKER, ENGINE, START_ALONE
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnreadFileError
 
 FUNCTIONS = rf"""{ENGINE}
 hangs=

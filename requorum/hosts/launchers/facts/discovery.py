@@ -1,4 +1,4 @@
-"""Collect, in one command, the raw material from which `facts.deployment.resolve` works out how a host runs etcd.
+"""Collect, in one command, the raw material from which `hosts.launchers.facts.resolve` works out how a host runs etcd.
 
 The command interprets nothing. It prints every unit that may run etcd and every file that such a unit may load, which is
 usually more than is needed. Certificates and keys are never printed.
@@ -12,19 +12,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
+from requorum.common.parsing.unit_state import read_file_state
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.quadlet import DIRECTORIES, is_container_file
 from requorum.etcd.config.systemd import Account
-from requorum.facts.containers import docker as containers
-from requorum.facts.containers.docker import DOCKER, Container
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment import config_files
-from requorum.facts.deployment.config_files import PRINT_FILE, Files
-from requorum.facts.deployment.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
-from requorum.parsing.unit_state import read_file_state
+from requorum.hosts.launchers.containers import docker as containers
+from requorum.hosts.launchers.containers.docker import DOCKER, Container
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts import config_files
+from requorum.hosts.launchers.facts.config_files import PRINT_FILE, Files
+from requorum.hosts.launchers.facts.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
 from requorum.remote.answers import MUST
 from requorum.remote.recording import filtered, omitted
 
@@ -43,7 +43,7 @@ SHARED_UNIT = re.compile(
     r"|docker|containerd|podman-restart|user|(serial-)?getty)(@.*)?\.service"
 )
 
-_PROCESSES = rf"""{shell_script("facts/deployment/programs.sh")}
+_PROCESSES = rf"""{shell_script("hosts/launchers/facts/programs.sh")}
 groups=
 for comm in /proc/[0-9]*/comm; do
   {{ read -r name < "$comm"; }} 2>/dev/null || continue

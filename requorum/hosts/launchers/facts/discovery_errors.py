@@ -8,10 +8,10 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from requorum.etcd.config.observed import Launcher
+from requorum.common.problems import Problem
+from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
 from requorum.inventory.model import Launching
-from requorum.problems import Problem
 
 NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
 _SUPERVISOR = re.compile(r"supervisor|runit|runsvdir|daemontools|s6|pm2|circus")

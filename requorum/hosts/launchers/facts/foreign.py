@@ -12,15 +12,15 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from requorum import invocation
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
-from requorum.facts.containers.docker import ENGINE, Container, is_member_command, members
-from requorum.facts.deployment import distributions
-from requorum.facts.deployment.discovery import MEMBER_NAME, Discovered
-from requorum.facts.deployment.offline import REPLACE_MEMBER, RESTORE_SNAPSHOT, advise_by_hand, find_data_dir
-from requorum.problems import Problem
+from requorum.hosts.launchers.containers.docker import ENGINE, Container, is_member_command, members
+from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Discovered
+from requorum.hosts.launchers.facts.offline import REPLACE_MEMBER, RESTORE_SNAPSHOT, advise_by_hand, find_data_dir
+from requorum.remote.probes import distributions
 
 
 @dataclass(frozen=True)

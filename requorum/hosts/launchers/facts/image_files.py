@@ -6,7 +6,7 @@ Nothing is run in a container: etcd's official images have no shell.
 from __future__ import annotations
 
 from requorum.etcd.config.docker import STORAGE_CONF
-from requorum.facts.deployment.runtime import BIN_DIRECTORIES
+from requorum.hosts.launchers.facts.runtime import BIN_DIRECTORIES
 
 MOUNT_STEM = "/run/requorum-image."
 """Followed by a process ID, the directory on which that process has an image mounted."""

@@ -8,15 +8,15 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 
-from requorum.bundle import shell_script
-from requorum.facts.containers import docker
-from requorum.facts.containers.docker import Container
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.container_engine import FUNCTIONS
-from requorum.facts.deployment.discovery import UNIT_DIRECTORIES, Discovered
-from requorum.facts.deployment.discovery_errors import UnreadFileError
+from requorum.common.bundle import shell_script
+from requorum.hosts.launchers.containers import docker
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.container_engine import FUNCTIONS
+from requorum.hosts.launchers.facts.discovery import UNIT_DIRECTORIES, Discovered
+from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
 
-_SCRIPT = "facts/deployment/launchers.sh"
+_SCRIPT = "hosts/launchers/facts/launchers.sh"
 _PROGRAM = re.compile(r"(?<![\w./=:-])(?:\.?/[\w./@+-]+|[\w./-]+\.sh\b)")
 _OTHER_PROGRAMS = ("docker", "podman", "supervisord", "supervisorctl", "service")
 """Scripts whose text says nothing about this etcd."""

@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum.etcd.config.model import Launch
-from requorum.etcd.config.observed import RECORD, parse_record
-from requorum.facts.containers.docker import Container, is_member_command
-from requorum.facts.deployment import foreign
-from requorum.facts.deployment.compose_settings import member_services
-from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import UnreadFileError
+from requorum.hosts.launchers.containers.docker import Container, is_member_command
+from requorum.hosts.launchers.facts import foreign
+from requorum.hosts.launchers.facts.compose_settings import member_services
+from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
+from requorum.hosts.launchers.facts.observed import RECORD, parse_record
 
 _STOP = re.compile(r"\b(?:docker|podman) +(?:container +)?(?:stop|kill|rm) ([^;&|\n]+)")
 

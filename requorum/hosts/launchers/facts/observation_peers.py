@@ -8,13 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Sequence
 
+from requorum.common.parsing.urls import host_of
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.etcd.config.observation import DIRECTORY, PROGRAM, USER, Observation
-from requorum.etcd.config.observed import ObservedSource
 from requorum.etcd.config.other_members import MemberValue, generalize, specialize
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import PEER_URLS
-from requorum.parsing.urls import host_of
+from requorum.hosts.launchers.facts.observed import ObservedSource
 
 
 def find_identity(known: Observation, peers: Sequence[EtcdConfig], addresses: Collection[str]) -> dict[str, str]:

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
+from requorum.common.parsing.urls import without_credentials
 from requorum.etcd.config.model import ConfigError, ConfigSource, EtcdConfig, Launch, Port, Setting, defaults_of
-from requorum.parsing.env_file import Dialect
-from requorum.parsing.secrets import HARMLESS_SETTINGS
-from requorum.parsing.urls import without_credentials
 
 RECORD = "/var/lib/requorum/observed.json"
 """Where a recovery saves what it has observed before it stops etcd. A stopped etcd shows less."""

@@ -9,7 +9,7 @@ import posixpath
 import re
 import shlex
 
-from requorum import invocation
+from requorum.common import invocation
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path

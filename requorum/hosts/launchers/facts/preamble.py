@@ -10,10 +10,10 @@ import posixpath
 from collections.abc import Sequence
 
 from requorum.etcd.config.model import EtcdConfig, Launch
-from requorum.etcd.config.observed import FENCE_NAME, START_OUTPUT, ObservedSource
 from requorum.etcd.config.values import is_true
-from requorum.facts.containers.docker import project_of
-from requorum.facts.deployment.runtime import IMAGE_UNITS, TOOLS
+from requorum.hosts.launchers.containers.docker import project_of
+from requorum.hosts.launchers.facts.observed import FENCE_NAME, START_OUTPUT, ObservedSource
+from requorum.hosts.launchers.facts.runtime import IMAGE_UNITS, TOOLS
 
 TLS_FILES = (
     "trusted-ca-file", "cert-file", "key-file", "client-cert-file", "client-key-file",

@@ -1,4 +1,4 @@
-"""Work out which unit runs a host's member, and from which settings. Pure: `facts.deployment.discovery` supplies the material.
+"""Work out which unit runs a host's member, and from which settings. Pure: `hosts.launchers.facts.discovery` supplies the material.
 
 A unit is chosen only if the choice is clear. Picking the wrong one would stop, or force, another cluster's etcd.
 """
@@ -12,8 +12,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from requorum.bundle import shell_script
-from requorum.decisions import Decisions
+from requorum.common.bundle import shell_script
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.config import env_file
 from requorum.etcd.config.command import UnfollowedError
 from requorum.etcd.config.compose.project import Project
@@ -33,25 +35,23 @@ from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import overlay_for
 from requorum.etcd.config.values import DEFAULT_NAME, PEER_URLS, split_urls
-from requorum.facts.containers import docker as containers
-from requorum.facts.containers.docker import DOCKER, Container
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment import compose_settings, container_engine
-from requorum.facts.deployment.config_files import paths_of
-from requorum.facts.deployment.container_data import data_in_unit, find_unmounted
-from requorum.facts.deployment.discovery import USUAL_DATA, Candidate, Discovered
-from requorum.facts.deployment.discovery_errors import (
+from requorum.hosts.launchers.containers import docker as containers
+from requorum.hosts.launchers.containers.docker import DOCKER, Container
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts import compose_settings, container_engine
+from requorum.hosts.launchers.facts.config_files import paths_of
+from requorum.hosts.launchers.facts.container_data import data_in_unit, find_unmounted
+from requorum.hosts.launchers.facts.discovery import USUAL_DATA, Candidate, Discovered
+from requorum.hosts.launchers.facts.discovery_errors import (
     DiscoveryError,
     UnreadFileError,
     advise_commands,
     unknown_launcher,
     unreadable_file,
 )
-from requorum.facts.deployment.foreign import rootless
-from requorum.facts.deployment.offline import find_data_dir, find_flag
-from requorum.facts.deployment.runtime import KUBELET, SERVICE
-from requorum.parsing.env_file import Dialect
-from requorum.problems import Evidence, Problem
+from requorum.hosts.launchers.facts.foreign import rootless
+from requorum.hosts.launchers.facts.offline import find_data_dir, find_flag
+from requorum.hosts.launchers.facts.runtime import KUBELET, SERVICE
 
 SET_UNIT = (
     "Set `unit: NAME` in the inventory, under `etcd` for all hosts or under this host in etcd.hosts. "
@@ -593,7 +593,7 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
 def _find_compose_files(found: Discovered) -> list[str]:
     """Return the host's Compose files that name an image of etcd. Raises UnreadFileError until they were looked for."""
     if _COMPOSE_FILES not in found.files.answers:
-        script = shell_script("facts/deployment/compose_files.sh")
+        script = shell_script("hosts/launchers/facts/compose_files.sh")
         raise UnreadFileError(questions=f'list_files() {{\n{script}}}\nanswer {_COMPOSE_FILES} "$(list_files)"\n')
     return found.files.answers[_COMPOSE_FILES].splitlines()
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 from requorum.etcd.config.manifest import UNFORCE_SED
-from requorum.facts.containers import docker as containers
-from requorum.facts.containers.compose_state import ComposeState
-from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT, PodProfile
-from requorum.facts.deployment.config_files import location
+from requorum.hosts.launchers.containers import docker as containers
+from requorum.hosts.launchers.containers.compose_state import ComposeState
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT, PodProfile
+from requorum.hosts.launchers.facts.config_files import location
 
 Kind = Literal["service", "container", "compose", "static-pod", "data-only"]
 
@@ -211,7 +211,7 @@ KUBEADM_LOG_COMMAND = f"tail -n 50 {POD_LOGS}/*.log"
 LOG = (
     FIND
     + containers.ENGINE
-    + shell_script("facts/deployment/launcher_log.sh")
+    + shell_script("hosts/launchers/facts/launcher_log.sh")
     + f"""
 pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
   local files id

@@ -8,18 +8,23 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
-from requorum.bundle import shell_script
+from requorum.common.bundle import shell_script
+from requorum.common.parsing.secrets import redact_arguments
+from requorum.common.parsing.unit_state import read_file_state
+from requorum.common.parsing.urls import HIDDEN
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.etcd.config.values import FALSE_SPELLINGS, FORCE_MENTIONED, FORCE_TURNED_OFF
-from requorum.facts import marker
-from requorum.facts.containers import compose_state, mounts
-from requorum.facts.containers import pod as pod_facts
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.mounts import Volumes
-from requorum.facts.containers.pod import Pod
-from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
-from requorum.facts.deployment.runtime import (
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.containers import compose_state, mounts
+from requorum.hosts.launchers.containers import pod as pod_facts
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.containers.mounts import Volumes
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
+from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
+from requorum.hosts.launchers.facts.runtime import (
     CONTAINER,
     FIND,
     FORCE_SHELL,
@@ -29,11 +34,6 @@ from requorum.facts.deployment.runtime import (
     Kind,
     RuntimeFacts,
 )
-from requorum.facts.machine.advisor import RuntimeAdvisor
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.parsing.secrets import redact_arguments
-from requorum.parsing.unit_state import read_file_state
-from requorum.parsing.urls import HIDDEN
 from requorum.remote.answers import MUST
 from requorum.remote.recording import filtered
 
@@ -136,7 +136,7 @@ systemctl show-environment |
 """
     + pod_facts.FUNCTION
     + compose_state.FUNCTION
-    + shell_script("facts/machine/launcher_state.sh")
+    + shell_script("hosts/launchers/facts/launcher_state.sh")
     + """
 case $kind in static-pod) static_pod;; compose) compose_service;; data-only) launcher_state; exit 0;; *) units;; esac
 [ $kind = service ] || other_units

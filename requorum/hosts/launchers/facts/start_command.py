@@ -8,11 +8,11 @@ from __future__ import annotations
 import re
 from shlex import quote
 
+from requorum.common.problems import Problem
 from requorum.etcd.config.model import URL_SETTINGS
 from requorum.etcd.config.observation import DIRECTORY, USER, Observation
 from requorum.etcd.config.values import TLS_FILES, default_data_dir, default_wal_dir
-from requorum.facts.deployment.observation_commands import may_switch_user
-from requorum.problems import Problem
+from requorum.hosts.launchers.facts.observation_commands import may_switch_user
 
 _PATHS = ("data-dir", "wal-dir", *TLS_FILES, *(f"peer-{name}" for name in TLS_FILES))
 _SWITCHES = ("client-cert-auth", "peer-client-cert-auth", "auto-tls", "peer-auto-tls")

@@ -6,19 +6,19 @@ import shlex
 from collections.abc import Sequence
 from typing import Protocol
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.backup import snapshot_cleanup
-from requorum.changes.restart import KillHung
-from requorum.client.maintenance import Maintenance
+from requorum.common.problems import Problem
 from requorum.etcd.config.env_file import FORCE_LINES, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
-from requorum.facts.deployment.runtime import MANIFEST
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
-from requorum.facts.machine.service import NOT_AT_BOOT
-from requorum.problems import Problem
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
-from requorum.runtimes.volumes import check_data_on_host
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.backup import snapshot_cleanup
+from requorum.hosts.changes.maintenance import Maintenance
+from requorum.hosts.changes.restart import KillHung
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
+from requorum.hosts.launchers.facts.runtime import MANIFEST
+from requorum.hosts.launchers.facts.service import NOT_AT_BOOT
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.hosts.launchers.runtimes.volumes import check_data_on_host
 
 START_BY_RECOVERY = "If this host should be a member, `requorum recover` starts it or lets it rejoin."
 

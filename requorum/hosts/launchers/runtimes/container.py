@@ -5,30 +5,30 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.config import SetForce
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.image_pulls import PULL_COMMAND, PULL_OPTION
-from requorum.changes.service import ReloadUnits, RunEtcd, StartEtcd, StopEtcd
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.parsing.secrets import redact_assignment
+from requorum.common.problems import Problem
 from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.advisor import ProgramAdvice
-from requorum.parsing.env_file import Dialect
-from requorum.parsing.secrets import redact_assignment
-from requorum.problems import Problem
-from requorum.runtimes.base import (
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.config import SetForce
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.changes.image_pulls import PULL_COMMAND, PULL_OPTION
+from requorum.hosts.changes.service import ReloadUnits, RunEtcd, StartEtcd, StopEtcd
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.advisor import ProgramAdvice
+from requorum.hosts.launchers.runtimes.base import (
     check_force_not_set,
     check_unit_loaded,
     config_not_read,
     kill_if_hung,
     numeric_user,
 )
-from requorum.runtimes.engines import DisablePodmanRestarts, DisableRestarts
-from requorum.runtimes.image_tools import ExtractTools
-from requorum.runtimes.units import UnitRuntime, check_forceable
+from requorum.hosts.launchers.runtimes.engines import DisablePodmanRestarts, DisableRestarts
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
+from requorum.hosts.launchers.runtimes.units import UnitRuntime, check_forceable
 
 ARMED = "/run/requorum-force"
 """A container with `--force-new-cluster` may start only while this file exists. A reboot removes it."""

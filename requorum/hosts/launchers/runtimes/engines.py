@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import ScriptChange, quote
-from requorum.facts.containers.docker import START_ALONE
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.launchers.containers.docker import START_ALONE
 
 IS_DORMANT = "{ systemctl is-active -q docker.socket && ! systemctl is-active -q docker.service; } 2> /dev/null"
 """Shell condition: Docker is stopped, but any `docker` command would start it, and with it every unit that it wants."""

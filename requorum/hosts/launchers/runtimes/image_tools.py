@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from requorum.bundle import shell_script
-from requorum.changes.base import ScriptChange, quote
-from requorum.facts.containers.docker import START_ALONE
-from requorum.facts.deployment.image_files import IMAGE_FILES
-from requorum.facts.deployment.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
-from requorum.runtimes.engines import IS_DORMANT
+from requorum.common.bundle import shell_script
+from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.launchers.containers.docker import START_ALONE
+from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
+from requorum.hosts.launchers.facts.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
+from requorum.hosts.launchers.runtimes.engines import IS_DORMANT
 
 _NAMES = ("etcd", "etcdctl")
 _OPTIONAL = "etcdutl"
@@ -18,7 +18,7 @@ _CONTAINER = "requorum-tools"
 CRASH_LOOP_SECONDS = 60
 """How long to wait for a crash-looping container to appear. It is restarted after 10 s, then after 20 s."""
 
-DIRECTORY_FUNCTIONS = shell_script("runtimes/tools_directory.sh")
+DIRECTORY_FUNCTIONS = shell_script("hosts/launchers/runtimes/tools_directory.sh")
 IS_DORMANT_FUNCTION = f"is_dormant() {{ {IS_DORMANT}; }}\n"
 NO_PLACE = "There is no directory from which the programs of etcd's image can run:"
 NO_PLACE_ADVICE = (

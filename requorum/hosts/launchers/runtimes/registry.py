@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from pkgutil import resolve_name
 
-from requorum.facts.deployment.runtime import RuntimeFacts
-from requorum.facts.host import HostFacts
-from requorum.facts.machine import service
-from requorum.facts.machine.service import Unit
-from requorum.runtimes.base import Runtime
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts import service
+from requorum.hosts.launchers.facts.runtime import RuntimeFacts
+from requorum.hosts.launchers.facts.service import Unit
+from requorum.hosts.launchers.runtimes.base import Runtime
 
 RUNTIMES = {
-    "service": "requorum.runtimes.systemd:Systemd",
-    "container": "requorum.runtimes.container:Container",
-    "compose": "requorum.runtimes.compose.runtime:Compose",
-    "data-only": "requorum.runtimes.data_only.runtime:DataOnlyProgram",
-    "data-only-container": "requorum.runtimes.data_only.runtime:DataOnlyContainer",
-    "openshift": "requorum.runtimes.static_pod.runtime:StaticPod",
-    "kubeadm": "requorum.runtimes.static_pod.kubeadm:KubeadmPod",
+    "service": "requorum.hosts.launchers.runtimes.systemd:Systemd",
+    "container": "requorum.hosts.launchers.runtimes.container:Container",
+    "compose": "requorum.hosts.launchers.runtimes.compose.runtime:Compose",
+    "data-only": "requorum.hosts.launchers.runtimes.data_only.runtime:DataOnlyProgram",
+    "data-only-container": "requorum.hosts.launchers.runtimes.data_only.runtime:DataOnlyContainer",
+    "openshift": "requorum.hosts.launchers.runtimes.static_pod.runtime:StaticPod",
+    "kubeadm": "requorum.hosts.launchers.runtimes.static_pod.kubeadm:KubeadmPod",
 }
 """The runtimes by kind, each imported on use. Static pods are listed by their installer."""
 
@@ -35,5 +35,5 @@ def runtime_of(facts: HostFacts) -> Runtime:
 
 
 def parse_unit(output: str) -> Unit:
-    """Parse the output of `requorum.facts.machine.service.COMMAND` and attach the runtime. Raises ValueError."""
+    """Parse the output of `requorum.hosts.launchers.facts.service.COMMAND` and attach the runtime. Raises ValueError."""
     return service.parse(output, runtime_for)

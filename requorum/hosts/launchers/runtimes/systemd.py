@@ -5,18 +5,18 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.service import StartEtcd
-from requorum.facts.deployment.discovery_errors import advise_commands
-from requorum.facts.deployment.runtime import CONTAINER, MANIFEST
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.advisor import ProgramAdvice
-from requorum.facts.machine.process import Process
-from requorum.parsing.env_file import Dialect
-from requorum.problems import Problem
-from requorum.runtimes.base import check_unit_loaded, config_not_read
-from requorum.runtimes.static_pod.problems import manifest_missing
-from requorum.runtimes.units import UnitRuntime, check_forceable
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.service import StartEtcd
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.launchers.facts.advisor import ProgramAdvice
+from requorum.hosts.launchers.facts.discovery_errors import advise_commands
+from requorum.hosts.launchers.facts.runtime import CONTAINER, MANIFEST
+from requorum.hosts.launchers.runtimes.base import check_unit_loaded, config_not_read
+from requorum.hosts.launchers.runtimes.static_pod.problems import manifest_missing
+from requorum.hosts.launchers.runtimes.units import UnitRuntime, check_forceable
 
 _CONTAINER_COMMAND = re.compile(r"(^|[\s/'\"])(runc|crun|rkt)\s")
 _CONTAINER_SCOPE = re.compile(r"(docker|runc|libpod|crio|cri-containerd)-.*\.scope")

@@ -10,10 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.files import AssembleFile, RemoveFile, WriteFile
-from requorum.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
-from requorum.diagnosis.preflight.capacity import has_large_database
+from requorum.common.problems import Problem
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import (
@@ -26,11 +23,20 @@ from requorum.etcd.config.unit_force import (
     plain_overlay,
 )
 from requorum.etcd.config.values import parse_integer
-from requorum.facts.deployment.discovery_errors import advise_commands
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import Process
-from requorum.problems import Problem
-from requorum.runtimes.base import START_BY_RECOVERY, Runtime, check_no_conflicts, check_unit_enabled, kill_if_hung
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.files import AssembleFile, RemoveFile, WriteFile
+from requorum.hosts.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
+from requorum.hosts.diagnosis.preflight.capacity import has_large_database
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.launchers.facts.discovery_errors import advise_commands
+from requorum.hosts.launchers.runtimes.base import (
+    START_BY_RECOVERY,
+    Runtime,
+    check_no_conflicts,
+    check_unit_enabled,
+    kill_if_hung,
+)
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from string import Template
 
-from requorum.facts.containers.mounts import Volumes
-from requorum.facts.deployment.container_data import data_in_pod, data_in_unit, find_unmounted
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.containers.mounts import Volumes
+from requorum.hosts.launchers.facts.container_data import data_in_pod, data_in_unit, find_unmounted
 
 
 def check_data_on_host(facts: HostFacts) -> list[Problem]:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from requorum.changes import Change
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.roles import Role
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
-from requorum.runtimes.registry import runtime_of
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.roles import Role
 
 if TYPE_CHECKING:
-    from requorum.engine.launcher_scripts.facts import LauncherScripts
+    from requorum.hosts.launchers.scripts.facts import LauncherScripts
 
 _HOOK = re.compile(r"(?m)^[ \t]*Exec(StartPre|StartPost|Stop\w*)[ \t]*=")
 
@@ -43,7 +43,7 @@ def try_fence(cluster: Cluster, facts: HostFacts) -> list[Change]:
 
 
 def _scripts_of(cluster: Cluster, facts: HostFacts) -> LauncherScripts:
-    from requorum.engine.launcher_scripts.facts import LauncherScripts
+    from requorum.hosts.launchers.scripts.facts import LauncherScripts
 
     harmless = cluster.run.inventory.host(facts.name).launching.harmless_scripts
     return LauncherScripts(cluster.run.remotes[facts.name], facts, harmless)

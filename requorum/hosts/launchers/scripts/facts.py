@@ -8,20 +8,20 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import cached_property
 
-from requorum.bundle import shell_script
-from requorum.engine.launcher_scripts import rules
-from requorum.engine.launcher_scripts.rules import Layout
-from requorum.engine.launcher_scripts.shell import Effects, FileTest, Shell
+from requorum.common.bundle import shell_script
+from requorum.common.problems import Problem
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
-from requorum.etcd.config.observed import DELETION_NOTE, launcher_of
 from requorum.etcd.config.shell import SHELLS
 from requorum.etcd.config.traced import UNKNOWN
-from requorum.facts.containers import docker
-from requorum.facts.containers.docker import Container
-from requorum.facts.deployment import config_files, foreign
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.containers import docker
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.facts import config_files, foreign
+from requorum.hosts.launchers.facts.observed import DELETION_NOTE, launcher_of
+from requorum.offline.scripts import rules
+from requorum.offline.scripts.rules import Layout
+from requorum.offline.scripts.shell import Effects, FileTest, Shell
 from requorum.remote import Remote
 from requorum.remote.answers import parse_answer
 from requorum.remote.recording import filtered, omitted
@@ -111,7 +111,7 @@ class LauncherScripts:
         return f"{', '.join(dict.fromkeys(programs))} ({name})" if programs else name
 
     def _ask(self, *calls: str) -> Mapping[str, str]:
-        functions = docker.ENGINE + shell_script("engine/launcher_scripts/read.sh")
+        functions = docker.ENGINE + shell_script("hosts/launchers/scripts/read.sh")
         questions = "\n".join([functions, "{", *calls, "} 2>/dev/null", "true"])
         result = self._remote.run(filtered(config_files.command((), questions), omitted), seconds=60)
         return parse_answer(self._facts.name, result, config_files.parse, "the scripts that start etcd").answers
@@ -132,7 +132,9 @@ class LauncherScripts:
             calls += [f"ask_parents {process.pid}" for process in self._facts.processes[:1]]
         if self._launcher:
             calls.append(f'answer note "$(cat {DELETION_NOTE})"')
-            calls.append(f"{shell_script('runtimes/data_only/barrier.sh')}choose_filter || answer filter none")
+            calls.append(
+                f"{shell_script('hosts/launchers/runtimes/data_only/barrier.sh')}choose_filter || answer filter none"
+            )
         return self._ask(*calls) if calls else {}
 
     @cached_property

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from requorum.audit.report.terms import Terms
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.run import Run
-from requorum.procedures.abort.rules import plan_rollback
-from requorum.procedures.base import Item, Procedure
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.recovery.run import Run
 
 
 class AbortProcedure(Procedure):

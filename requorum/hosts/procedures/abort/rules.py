@@ -10,17 +10,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from requorum import invocation
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import find_discarded_before_abort
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
-from requorum.diagnosis.hazards.misplaced_data import is_empty_host
-from requorum.diagnosis.keep_stopped import fence_advice, stays_stopped
-from requorum.diagnosis.lineage import own_id, removed_by
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
-from requorum.diagnosis.rollback import (
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.urls import host_of
+from requorum.common.problems import Evidence, Problem
+from requorum.hosts.diagnosis.assessment.hosts import find_discarded_before_abort
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.hazards.blockers import duplicate_machines, find_blockers
+from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.hosts.diagnosis.keep_stopped import fence_advice, stays_stopped
+from requorum.hosts.diagnosis.lineage import own_id, removed_by
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
+from requorum.hosts.diagnosis.rollback import (
     RollbackPlan,
     client_actions,
     finish_advice,
@@ -28,24 +30,22 @@ from requorum.diagnosis.rollback import (
     left_to_undo,
     restoring_actions,
 )
-from requorum.diagnosis.unreachable import (
+from requorum.hosts.diagnosis.unreachable import (
     Survey,
     is_declared_lost,
     known_members,
     reached_hosts,
     with_login_advice,
 )
-from requorum.diagnosis.verdict.unstarted import unstarted_members
-from requorum.diagnosis.wording import resume_command, set_lost
-from requorum.facts.bump import is_swapping
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import PATH, Marker, Restore, id_of, urls_of
-from requorum.facts.restore import started_hosts
-from requorum.facts.without_member import EmptiedHost, HostWithoutMember, describe_absence
+from requorum.hosts.diagnosis.verdict.unstarted import unstarted_members
+from requorum.hosts.diagnosis.wording import resume_command, set_lost
+from requorum.hosts.facts.bump import is_swapping
+from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import PATH, Marker, Restore, id_of, urls_of
+from requorum.hosts.facts.restore import started_hosts
+from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember, describe_absence
 from requorum.inventory import Inventory
-from requorum.parsing.urls import host_of
-from requorum.problems import Evidence, Problem
 
 
 def plan_rollback(

@@ -1,1 +1,1 @@
-"""`requorum backup` and `requorum verify`. The backups that a recovery makes are in `engine.backups`."""
+"""`requorum backup` and `requorum verify`. The backups that a recovery makes are in `hosts.recovery.backups`."""

@@ -16,22 +16,22 @@ from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from shlex import join, quote
 
-from requorum.client.transactions import read_failure
-from requorum.decisions import Decisions
-from requorum.engine.run import Run
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.surveyor import Surveyor
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import RESTORED_PATH, Marker, Restore
-from requorum.facts.shell import CTL
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
+from requorum.common.problems import Problem
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RESTORED_PATH, Marker, Restore
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.procedures.backup.rules import healthy_voters
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
-from requorum.parsing.backup_names import WORKSPACE_PREFIX
-from requorum.problems import Problem
-from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
-from requorum.procedures.backup.lineage import find_bumps
-from requorum.procedures.backup.rules import healthy_voters
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
+from requorum.remote.transactions import read_failure
+from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
+from requorum.run.backup.lineage import find_bumps
 
 _TICKS_PER_SECOND = 100
 

@@ -17,46 +17,46 @@ from shlex import quote
 from typing import Protocol
 
 from requorum.audit.journal.file import Journal
-from requorum.backups import format as backup_dir
-from requorum.backups.catalog import Pruned, open_backups, prune
-from requorum.backups.format import Backup, Manifest, SavedFile
-from requorum.backups.landmarks import read_landmarks
-from requorum.backups.last_writes import read_last_writes
-from requorum.backups.staging import Staging
-from requorum.backups.stores.base import StoreError
-from requorum.changes import Change
-from requorum.changes.backup import SaveSnapshot
-from requorum.changes.executor import ChangeStoppedError, Executor
-from requorum.diagnosis.preflight import authentication
-from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
-from requorum.diagnosis.preflight.space import Place, check_room
-from requorum.engine.local_disk import measure_locally
+from requorum.common.parsing.backup_names import SNAPSHOT, SUMS
+from requorum.common.parsing.location import Location
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import CTL
-from requorum.facts.state.api import denial_in
-from requorum.facts.state.v2_api import CTL2
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.backup import SaveSnapshot
+from requorum.hosts.diagnosis.preflight import authentication
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
+from requorum.hosts.diagnosis.preflight.space import Place, check_room
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.api import denial_in
+from requorum.hosts.facts.state.v2_api import CTL2
+from requorum.hosts.operations import backup as operations
+from requorum.hosts.procedures.backup import rules as backup_source
+from requorum.hosts.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
+from requorum.hosts.procedures.backup.verification import read_saved_snapshot, verify_v2
+from requorum.hosts.procedures.v2.operations import back_up_v2
 from requorum.inventory import Inventory
-from requorum.operations import backup as operations
-from requorum.parsing.backup_names import SNAPSHOT, SUMS
-from requorum.parsing.location import Location
-from requorum.problems import Problem
-from requorum.procedures.backup import rules as backup_source
-from requorum.procedures.backup.continuity import (
+from requorum.offline.backups import format as backup_dir
+from requorum.offline.backups.catalog import Pruned, open_backups, prune
+from requorum.offline.backups.format import Backup, Manifest, SavedFile
+from requorum.offline.backups.landmarks import read_landmarks
+from requorum.offline.backups.last_writes import read_last_writes
+from requorum.offline.backups.staging import Staging
+from requorum.offline.backups.stores.base import StoreError
+from requorum.offline.local_disk import measure_locally
+from requorum.remote import Remote, RemoteError, Result, harmless
+from requorum.remote.channel import Sink
+from requorum.remote.watch import STALL_SECONDS, watch_read
+from requorum.run.backup.continuity import (
     Continuity,
     ServingCluster,
     compare_with_backup,
     explain_loss,
     find_continuity,
 )
-from requorum.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
-from requorum.procedures.backup.lineage import find_bumps, find_predecessors
-from requorum.procedures.backup.verification import read_saved_snapshot, verify_v2
-from requorum.procedures.v2.operations import back_up_v2
-from requorum.remote import Remote, RemoteError, Result, harmless
-from requorum.remote.channel import Sink
-from requorum.remote.watch import STALL_SECONDS, watch_read
+from requorum.run.backup.lineage import find_bumps, find_predecessors
+from requorum.run.executor import ChangeStoppedError, Executor
 
 _LOCAL_RESERVE = 16 << 20
 """The bytes allowed on the control node for the configuration archives."""

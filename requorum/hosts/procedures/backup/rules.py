@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from requorum import invocation
-from requorum.diagnosis.preflight import authentication
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
-from requorum.facts.host import HostFacts
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight import authentication
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.diagnosis.preflight.space import SEGMENT, Place, check_room
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
-from requorum.problems import Problem
 
 RESERVE = 2 * SEGMENT
 """The bytes that a backup leaves free on a host. etcd may use the same disk, and stops if it cannot extend its WAL."""

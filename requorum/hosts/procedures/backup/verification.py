@@ -14,32 +14,32 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum import invocation
 from requorum.audit.integrity.verify import Status
-from requorum.audit.text import plural, size
-from requorum.backups.catalog import open_folder
-from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup, sha256_of
-from requorum.backups.plain_copy import copy_from_backup
-from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
-from requorum.backups.stores.base import StoreError
-from requorum.diagnosis.preflight import space
-from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.common import invocation
+from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.parsing.location import Location
+from requorum.common.problems import Problem
+from requorum.common.text import plural, size
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.preflight import space
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.backup.hosts import open_remotes, survey_hosts, workspace
+from requorum.hosts.procedures.backup.rules import healthy_voters, is_leader
+from requorum.hosts.procedures.restore.preflight import check_not_newer, check_restore_tool
+from requorum.hosts.procedures.restore.trial import SANDBOX_EXTRA, Upload, sandbox_programs, start_in_sandbox
+from requorum.hosts.procedures.v2.changes import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
 from requorum.inventory import Inventory
-from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
-from requorum.parsing.location import Location
-from requorum.problems import Problem
-from requorum.procedures.backup.hosts import open_remotes, survey_hosts, workspace
-from requorum.procedures.backup.rules import healthy_voters, is_leader
-from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
-from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs, start_in_sandbox
-from requorum.procedures.v2.changes import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
+from requorum.offline.backups.catalog import open_folder
+from requorum.offline.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup, sha256_of
+from requorum.offline.backups.plain_copy import copy_from_backup
+from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file
+from requorum.offline.backups.stores.base import StoreError
+from requorum.offline.salvage.inputs import open_inputs
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
-from requorum.salvage.inputs import open_inputs
 
 Row = tuple[str, str]
 """A label and a text."""

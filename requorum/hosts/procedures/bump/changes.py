@@ -14,21 +14,21 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
-from requorum.changes import ScriptChange, sandbox
-from requorum.changes.base import Shell, describe_failure, quote
-from requorum.changes.service import api_from_data
-from requorum.engine.comparisons.hashes import needs_test_key
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.deployment.runtime import TOOL
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.marker import DatabaseBump
-from requorum.facts.restore import Stage
-from requorum.facts.shell import PROBE
-from requorum.facts.state.database import read_database
-from requorum.procedures.restore.changes import TAKE_TURN, at_stage, finish_staging
+from requorum.hosts.changes import ScriptChange, sandbox
+from requorum.hosts.changes.base import Shell, describe_failure, quote
+from requorum.hosts.changes.service import api_from_data
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.marker import DatabaseBump
+from requorum.hosts.facts.restore import Stage
+from requorum.hosts.facts.shell import PROBE
+from requorum.hosts.launchers.facts.runtime import TOOL
+from requorum.hosts.procedures.restore.changes import TAKE_TURN, at_stage, finish_staging
+from requorum.hosts.survey.comparisons.hashes import needs_test_key
 from requorum.remote import Remote
+from requorum.remote.probes.database import read_database
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.sync import SYNC_PROGRAM
 from requorum.remote.watch import with_watch

@@ -14,22 +14,22 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar
 
-from requorum.changes import sandbox
-from requorum.changes.backup import STAMP
-from requorum.changes.base import ChangeFailedError, Shell, quote
-from requorum.changes.wal import Append
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.background import Background
-from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.bump import bump_stage
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.restore import Stage
-from requorum.operations.etcd import commit_record
-from requorum.procedures.bump.changes import FLUSH, StageBump, revision_of_backup
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.backup import STAMP
+from requorum.hosts.changes.base import ChangeFailedError, Shell, quote
+from requorum.hosts.changes.wal import Append
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.facts.bump import bump_stage
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.restore import Stage
+from requorum.hosts.operations.etcd import commit_record
+from requorum.hosts.procedures.bump.changes import FLUSH, StageBump, revision_of_backup
+from requorum.hosts.recovery.background import Background
+from requorum.hosts.recovery.run import Run
 from requorum.remote import Remote, RemoteError, harmless
+from requorum.run.patroni.plan import PatroniPlan
 
 SMALLEST_BYTES = 32 << 20
 """A smaller database is copied and loaded too quickly to be worth a second connection."""

@@ -10,13 +10,13 @@ from __future__ import annotations
 import re
 import shlex
 
-from requorum import progress
-from requorum.engine.run import Run
-from requorum.engine.survey.member_data import has_unapplied_kubernetes_write, predict_keys
+from requorum.common import progress
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.member_data import has_unapplied_kubernetes_write, predict_keys
 from requorum.remote import Remote
 
 MAX_FETCHED = 128 << 20

@@ -5,24 +5,24 @@ from __future__ import annotations
 import shlex
 
 from requorum.audit.journal.records import Noted
-from requorum.changes import Change
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.comparisons.hashes import SMALL_BYTES
-from requorum.engine.comparisons.survivor import compare_with_database, forced_copy_path
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.survey.member_data import predict_keys
+from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.bump import aside_id, has_v2_data, revision_of
-from requorum.facts.marker import DatabaseBump, Restore
-from requorum.facts.state.database import read_database
-from requorum.operations.etcd import aside_directory
-from requorum.problems import Problem
-from requorum.procedures.bump import early_copy
-from requorum.procedures.bump.changes import Force, StageBump
-from requorum.procedures.bump.operations import stage, stage_database, staged_snap_dir
+from requorum.hosts.changes import Change
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.facts.bump import aside_id, has_v2_data, revision_of
+from requorum.hosts.facts.marker import DatabaseBump, Restore
+from requorum.hosts.operations.etcd import aside_directory
+from requorum.hosts.procedures.bump import early_copy
+from requorum.hosts.procedures.bump.changes import Force, StageBump
+from requorum.hosts.procedures.bump.operations import stage, stage_database, staged_snap_dir
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.survey.comparisons.hashes import SMALL_BYTES
+from requorum.hosts.survey.comparisons.survivor import compare_with_database, forced_copy_path
+from requorum.hosts.survey.member_data import predict_keys
 from requorum.remote import UnexpectedOutputError, harmless
+from requorum.remote.probes.database import read_database
 
 
 class BumpCheck:

@@ -6,29 +6,22 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from requorum.diagnosis.bump import BumpPlan, can_bump_in_database, find_absent_quorum
-from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
-from requorum.diagnosis.lineage import unfinished_join_rollback
-from requorum.diagnosis.preflight.capacity import check_room_for_bump
-from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.members import classify, classify_outage
-from requorum.engine.run import Run
+from requorum.common.problems import Problem
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
-from requorum.facts.bump import (
-    bump_of,
-    has_v2_data,
-    includes_bump,
-    is_bumped,
-    recorded_bumps,
-    revision_of,
-)
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
+from requorum.hosts.diagnosis.bump import BumpPlan, can_bump_in_database, find_absent_quorum
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
+from requorum.hosts.diagnosis.preflight.capacity import check_room_for_bump
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.members import classify, classify_outage
+from requorum.hosts.facts.bump import bump_of, has_v2_data, includes_bump, is_bumped, recorded_bumps, revision_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import DatabaseBump, Restore, RestoredMember
+from requorum.hosts.procedures.bump.facts import KeySearch
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
-from requorum.problems import Problem
-from requorum.procedures.bump.facts import KeySearch
 
 
 def add_forced_bump(run: Run) -> Diagnosis:

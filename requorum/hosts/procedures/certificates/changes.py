@@ -12,13 +12,13 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum import bundle
-from requorum.changes.base import LABELLED, UNFINISHED, ScriptChange, quote
-from requorum.diagnosis.preflight.certificate_contents import DEFAULT_KEY
-from requorum.facts.host import HostFacts
-from requorum.facts.pki import ca
-from requorum.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
-from requorum.facts.shell import IS_SIGNED
+from requorum.common import bundle
+from requorum.hosts.changes.base import LABELLED, UNFINISHED, ScriptChange, quote
+from requorum.hosts.diagnosis.preflight.certificate_contents import DEFAULT_KEY
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki import ca
+from requorum.hosts.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
+from requorum.hosts.facts.shell import IS_SIGNED
 
 ISSUED = rf"""
 issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)
@@ -283,7 +283,7 @@ class InstallCertificates(ScriptChange):
         return f"""umask 077{IS_SIGNED}
 is_labelled() {{ {LABELLED}; }}
 set -- {shlex.join([FOLDER, self.aside, self.owner, UNFINISHED])}
-{bundle.shell_script("procedures/certificates/install.sh")}
+{bundle.shell_script("hosts/procedures/certificates/install.sh")}
 {for_each("verify", self.proofs)}
 rm -f {FOLDER}/staged-* {TARGETS}.new
 {for_each("stage", self.files)}

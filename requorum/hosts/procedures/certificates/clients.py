@@ -15,11 +15,11 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from requorum import bundle
-from requorum.diagnosis.preflight.certificate_files import configured_kinds, paths_of
-from requorum.diagnosis.preflight.clocks import Clock
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificates import PAIRS, Certificates, missing_usages, trusted_by
+from requorum.common import bundle
+from requorum.etcd.tls.clocks import Clock
+from requorum.hosts.diagnosis.preflight.certificate_files import configured_kinds, paths_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.certificates import PAIRS, Certificates, missing_usages, trusted_by
 
 _NAMED_FILES = 6
 
@@ -31,7 +31,9 @@ def build_listing_script(host: HostFacts) -> str:
         directories.update(posixpath.dirname(path) for path in paths_of(host, kind) if posixpath.isabs(path))
     if not directories:
         return ""
-    return f"set -- {shlex.join(sorted(directories))}\n" + bundle.shell_script("procedures/certificates/clients.sh")
+    return f"set -- {shlex.join(sorted(directories))}\n" + bundle.shell_script(
+        "hosts/procedures/certificates/clients.sh"
+    )
 
 
 def describe_expired(host: HostFacts, listing: str, renewed: Collection[str]) -> list[str]:

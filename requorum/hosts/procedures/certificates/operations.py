@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.changes import Change
-from requorum.changes.files import WriteFile
-from requorum.diagnosis.preflight.certificate_files import kinds_sharing_files
-from requorum.diagnosis.preflight.certificates import CertificateOrder
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificate_requests import FOLDER
-from requorum.procedures.certificates.changes import (
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.files import WriteFile
+from requorum.hosts.diagnosis.preflight.certificate_files import kinds_sharing_files
+from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.certificate_requests import FOLDER
+from requorum.hosts.procedures.certificates.changes import (
     InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,

@@ -12,28 +12,28 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from requorum import invocation
-from requorum.diagnosis.health import CERTIFICATE_DAYS
-from requorum.diagnosis.preflight.certificate_files import begun_kinds, configured_kinds
-from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal
-from requorum.diagnosis.preflight.clocks import check_clock
-from requorum.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds, would_restart_unchanged
-from requorum.diagnosis.preflight.start_failures import check_certificates
-from requorum.diagnosis.preflight.stopped import is_stopped
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.members import may_join
-from requorum.diagnosis.verdict.restart import NO_LOSS
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import RepairWork
-from requorum.facts.pki.certificates import PAIRS
-from requorum.problems import Problem
-from requorum.procedures.base import Item
-from requorum.procedures.certificates import rules
-from requorum.procedures.companions import describe_companions
-from requorum.procedures.consequences import about
-from requorum.procedures.repair import Repair
-from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
+from requorum.etcd.tls.clocks import check_clock
+from requorum.hosts.diagnosis.health import CERTIFICATE_DAYS
+from requorum.hosts.diagnosis.preflight.certificate_files import begun_kinds, configured_kinds
+from requorum.hosts.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal
+from requorum.hosts.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds, would_restart_unchanged
+from requorum.hosts.diagnosis.preflight.start_failures import check_certificates
+from requorum.hosts.diagnosis.preflight.stopped import is_stopped
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.members import may_join
+from requorum.hosts.diagnosis.verdict.restart import NO_LOSS
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.facts.pki.certificates import PAIRS
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.certificates import rules
+from requorum.hosts.procedures.companions import describe_companions
+from requorum.hosts.procedures.consequences import about
+from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
 
 _WRITING = "writing-but-not-responding"
 _FAULTY_PEER = "faulty peer certificate"

@@ -11,8 +11,14 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.preflight.certificate_expiry import find_not_renewed
-from requorum.diagnosis.preflight.certificate_files import (
+from requorum.common.parsing.urls import THIS_MACHINE
+from requorum.common.problems import Problem
+from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.tls.chains import Trust, end_of, is_root
+from requorum.etcd.tls.clocks import check_clock
+from requorum.etcd.versions import capabilities
+from requorum.hosts.diagnosis.preflight.certificate_expiry import find_not_renewed
+from requorum.hosts.diagnosis.preflight.certificate_files import (
     begun_kinds,
     bundle_of,
     chain_in_file,
@@ -24,8 +30,8 @@ from requorum.diagnosis.preflight.certificate_files import (
     paths_of,
     trust_of,
 )
-from requorum.diagnosis.preflight.certificate_guards import check_replaceable
-from requorum.diagnosis.preflight.certificates import (
+from requorum.hosts.diagnosis.preflight.certificate_guards import check_replaceable
+from requorum.hosts.diagnosis.preflight.certificates import (
     CertificateOrder,
     check_order,
     explain_no_signer,
@@ -33,19 +39,13 @@ from requorum.diagnosis.preflight.certificates import (
     find_signers,
     new_order,
 )
-from requorum.diagnosis.preflight.clocks import check_clock
-from requorum.diagnosis.preflight.running import find_outdated_kinds, would_restart_unchanged
-from requorum.diagnosis.preflight.start_failures import check_certificates
-from requorum.etcd.config.model import EtcdConfig
-from requorum.etcd.versions import capabilities
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.pki import ca
-from requorum.facts.pki.ca import public_pem
-from requorum.facts.pki.certificates import NOT_YET_VALID, PAIRS, RENEWAL, missing_usages, trust_mismatch
-from requorum.facts.pki.chains import Trust, end_of, is_root
-from requorum.facts.pki.kubeadm_pki import CLIENTS
-from requorum.parsing.urls import THIS_MACHINE
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.preflight.running import find_outdated_kinds, would_restart_unchanged
+from requorum.hosts.diagnosis.preflight.start_failures import check_certificates
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.pki import ca
+from requorum.hosts.facts.pki.ca import public_pem
+from requorum.hosts.facts.pki.certificates import NOT_YET_VALID, PAIRS, RENEWAL, missing_usages, trust_mismatch
+from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 
 
 @dataclass(frozen=True)

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.client.base import EtcdClient
-from requorum.client.maintenance import Maintenance
+from requorum.etcd.api.client import EtcdClient
+from requorum.hosts.changes.maintenance import Maintenance
 
 
 @dataclass(frozen=True)

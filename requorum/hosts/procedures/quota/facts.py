@@ -7,18 +7,18 @@ import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from requorum.backups.database_file import inspect_database
-from requorum.engine.comparisons.hashes import page_bounds
-from requorum.engine.survey.member_data import fetch_database, fetched_store
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import CTL
-from requorum.facts.state.database import read_database
-from requorum.facts.state.key_pages import PAGES, encode_bounds
-from requorum.operations.backup import BackupPaths
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.key_pages import PAGES, encode_bounds
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.survey.comparisons.hashes import page_bounds
+from requorum.hosts.survey.member_data import fetch_database, fetched_store
+from requorum.offline.backups.database_file import inspect_database
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
+from requorum.remote.probes.database import read_database
 from requorum.remote.watch import watch_read
 
 SIZES_COMMAND = f"""#: list the size of every key

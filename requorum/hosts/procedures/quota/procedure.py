@@ -8,12 +8,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from requorum import bundle
-from requorum.audit.text import size as readable
-from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
-from requorum.diagnosis.hazards.deleted_data import check_data_directory
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.capacity import (
+from requorum.common import bundle
+from requorum.common.problems import Problem
+from requorum.common.text import size as readable
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.usage import Usage
+from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, REPLACE
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
     can_keep_history,
     configured_quota,
@@ -23,20 +26,22 @@ from requorum.diagnosis.preflight.capacity import (
     is_out_of_space,
     running_quota,
 )
-from requorum.diagnosis.preflight.start_failures import start_obstacles
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.verdict.members import may_join
-from requorum.engine.roles import Role, Roles
-from requorum.engine.run import Run
-from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.usage import Usage
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.operations.backup import BackupPaths
-from requorum.problems import Problem
-from requorum.procedures.quota import operations, rules
-from requorum.procedures.quota.facts import has_started_since_edit, measure_backup, measure_usage, read_compact_revision
-from requorum.procedures.repair import Repair
-from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
+from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.members import may_join
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.procedures.quota import operations, rules
+from requorum.hosts.procedures.quota.facts import (
+    has_started_since_edit,
+    measure_backup,
+    measure_usage,
+    read_compact_revision,
+)
+from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
+from requorum.hosts.recovery.roles import Role, Roles
+from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
@@ -185,7 +190,7 @@ class FreeSpace(Repair):
 
     def describe_largest_keys(self, host: str, backup: BackupPaths) -> str:
         """Return the task that names what has filled the quota. A failure to find that out does not stop the repair."""
-        from requorum.salvage.inspection.space import advise_on_writers
+        from requorum.offline.salvage.inspection.space import advise_on_writers
 
         try:
             return advise_on_writers(measure_backup(self.run.remotes[host], backup))

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.audit.text import size as readable
-from requorum.decisions import Decisions
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.capacity import (
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
+from requorum.common.text import size as readable
+from requorum.etcd.storage.usage import Usage
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
     configured_quota,
     database_bytes,
@@ -15,12 +17,10 @@ from requorum.diagnosis.preflight.capacity import (
     running_quota,
     suggest_quota,
 )
-from requorum.diagnosis.preflight.space import Use, check_space
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.wording import lines, rerun_with
-from requorum.etcd.storage.usage import Usage
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.preflight.space import Use, check_space
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.wording import lines, rerun_with
+from requorum.hosts.facts.host import HostFacts
 
 
 def effective_quota(facts: HostFacts) -> int:

@@ -1,6 +1,6 @@
 """Restore a snapshot into a staging directory, and put the result in the place of a member's data.
 
-`facts.restore` describes the stages. In every change, `staging` is the staging directory's path without the stage.
+`hosts.facts.restore` describes the stages. In every change, `staging` is the staging directory's path without the stage.
 """
 
 from __future__ import annotations
@@ -8,15 +8,15 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import LABELLED, ScriptChange, quote
-from requorum.changes.data_dir import MOVE_FUNCTIONS
-from requorum.changes.sandbox_restore import define_restore
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.restore import Stage
-from requorum.facts.state.api import Api, Member, MemberList, Status
+from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
+from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
+from requorum.hosts.changes.sandbox_restore import define_restore
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.restore import Stage
+from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
 from requorum.remote.sync import SYNC_PROGRAM
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000

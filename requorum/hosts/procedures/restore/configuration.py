@@ -11,16 +11,16 @@ from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from requorum import invocation
-from requorum.backups.format import Backup, config_archive
-from requorum.changes.backup import OTHER_FILES
-from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
+from requorum.common import invocation
+from requorum.common.parsing.backup_names import SUMS
+from requorum.common.request import identity_arguments
+from requorum.hosts.changes.backup import OTHER_FILES
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
+from requorum.hosts.operations.backup import CONFIGURATION
 from requorum.inventory.model import EtcdHost, Inventory
-from requorum.operations.backup import CONFIGURATION
-from requorum.parsing.backup_names import SUMS
+from requorum.offline.backups.format import Backup, config_archive
 from requorum.remote.endpoint import resolve
 from requorum.remote.sudo import uses_sudo
-from requorum.request import identity_arguments
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}
 """In the manifest directory, the manifest of a host without data would bootstrap an empty cluster."""

@@ -8,23 +8,23 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 
-from requorum.backups.snapshot_file import read_local
-from requorum.diagnosis.assessment.excess import stored_revision
-from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.engine.survey.forks import readable_wal
-from requorum.engine.survey.histories import find_keyless
-from requorum.engine.survey.surveyor import Surveyor
+from requorum.common.threads import map_concurrently
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Value, read_db, read_record, read_records
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import Keyless, find_lacking, read_keyless
-from requorum.facts.bump import has_v2_data
-from requorum.facts.host import HostFacts
-from requorum.facts.state.database import read_database
+from requorum.hosts.diagnosis.assessment.excess import stored_revision
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
+from requorum.hosts.facts.bump import has_v2_data
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.forks import readable_wal
+from requorum.hosts.survey.histories import find_keyless
+from requorum.hosts.survey.surveyor import Surveyor
+from requorum.offline.backups.snapshot_file import read_local
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
-from requorum.threads import map_concurrently
+from requorum.remote.probes.database import read_database
 
 _UNREAD = "unreadable users, roles or leases"
 

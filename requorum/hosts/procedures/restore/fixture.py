@@ -7,19 +7,19 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from requorum.backups.key_store import with_bump_record
-from requorum.backups.snapshot_file import SnapshotError, open_store
-from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
-from requorum.engine.comparisons.revision_hash import hash_at
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.common.problems import Problem
+from requorum.common.threads import map_concurrently
 from requorum.etcd.snapshot import Snapshot
-from requorum.facts.host import MissingFactError
-from requorum.facts.restore import Stage, has_restored_data, stage_of, staging_directory, started_hosts
-from requorum.facts.shell import CTL
-from requorum.operations.etcd import aside_directory
-from requorum.problems import Problem
+from requorum.hosts.facts.host import MissingFactError
+from requorum.hosts.facts.restore import Stage, has_restored_data, stage_of, staging_directory, started_hosts
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.operations.etcd import aside_directory
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
+from requorum.hosts.survey.comparisons.revision_hash import hash_at
+from requorum.offline.backups.key_store import with_bump_record
+from requorum.offline.backups.snapshot_file import SnapshotError, open_store
 from requorum.remote import Remote, UnexpectedOutputError, harmless
-from requorum.threads import map_concurrently
 
 Item = TypeVar("Item")
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
-from requorum.diagnosis.preflight.capacity import check_room_for_snapshot
-from requorum.diagnosis.preflight.hosts import check_joinable
-from requorum.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
+from requorum.common.problems import Problem
 from requorum.etcd.bump import Bump, Reason, decide_bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities, release_of
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore
-from requorum.facts.restore import Stage, stage_of
+from requorum.hosts.diagnosis.preflight.capacity import check_room_for_snapshot
+from requorum.hosts.diagnosis.preflight.hosts import check_joinable
+from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Restore
+from requorum.hosts.facts.restore import Stage, stage_of
+from requorum.hosts.procedures.bump.rules import uses_kubernetes
+from requorum.hosts.procedures.restore.rules import describe_losses
 from requorum.inventory import Inventory
-from requorum.problems import Problem
-from requorum.procedures.bump.rules import uses_kubernetes
-from requorum.procedures.restore.rules import describe_losses
 
 
 def check_restorable(

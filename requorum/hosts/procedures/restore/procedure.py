@@ -10,34 +10,34 @@ from typing import TYPE_CHECKING, Any
 
 from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
-from requorum.audit.text import plural, size
-from requorum.audit.times import age, date_and_clock, journal_time
-from requorum.diagnosis.bump import BumpPlan
-from requorum.diagnosis.lineage import own_id
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.restores import RestorePlan, without_markers
-from requorum.diagnosis.unreachable import reached_hosts
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.wording import lines
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.engine.survey.describe import has_restore_started
+from requorum.common.parsing.backup_names import MANIFEST
+from requorum.common.parsing.location import is_url
+from requorum.common.problems import Evidence, Problem
+from requorum.common.rescued import UNCERTAIN_KEYS
+from requorum.common.text import plural, size
+from requorum.common.times import age, date_and_clock, journal_time
 from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
-from requorum.facts.marker import Restore
-from requorum.parsing.backup_names import MANIFEST
-from requorum.parsing.location import is_url
-from requorum.problems import Evidence, Problem
-from requorum.procedures import consequences
-from requorum.procedures.base import Item, Procedure
-from requorum.procedures.restore.facts import compare_hosts
-from requorum.procedures.restore.preflight import bump_for_restore, check_versions
-from requorum.procedures.restore.rules import diagnose_restore
-from requorum.procedures.restore.snapshots.found import describe_found, with_remedy, without_call_for_snapshot
-from requorum.rescued import UNCERTAIN_KEYS
+from requorum.hosts.diagnosis.bump import BumpPlan
+from requorum.hosts.diagnosis.lineage import own_id
+from requorum.hosts.diagnosis.restores import RestorePlan, without_markers
+from requorum.hosts.diagnosis.unreachable import reached_hosts
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.facts.marker import Restore
+from requorum.hosts.procedures import consequences
+from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.procedures.restore.facts import compare_hosts
+from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_versions
+from requorum.hosts.procedures.restore.rules import diagnose_restore
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.describe import has_restore_started
+from requorum.run.patroni.plan import PatroniPlan
+from requorum.run.snapshots.found import describe_found, with_remedy, without_call_for_snapshot
 
 if TYPE_CHECKING:  # Every run consults this procedure, so whatever finds or reads a snapshot is imported on use.
-    from requorum.procedures.restore.salvage.replayer import Replayer
-    from requorum.procedures.restore.snapshots.source import SnapshotSource
+    from requorum.hosts.procedures.restore.salvage.replayer import Replayer
+    from requorum.run.snapshots.source import SnapshotSource
 
 
 class RestoreProcedure(Procedure):
@@ -50,7 +50,7 @@ class RestoreProcedure(Procedure):
     def _source(self) -> SnapshotSource | None:
         if not self.run.request.restore:
             return None
-        from requorum.procedures.restore.snapshots.source import SnapshotSource
+        from requorum.run.snapshots.source import SnapshotSource
 
         return self.run.resources.get(SnapshotSource)
 
@@ -70,15 +70,15 @@ class RestoreProcedure(Procedure):
         """Start reading the snapshot. It is read only once."""
         run = self.run
         if run.request.restore and self._source is None:
-            from requorum.procedures.restore.snapshots.source import SnapshotSource
+            from requorum.run.snapshots.source import SnapshotSource
 
             cluster, identities = run.inventory.cluster, run.inventory.backup.identities
             run.resources.put(SnapshotSource(run.request.restore, cluster, run.remotes, identities=identities))
 
     def advise_unconfigured(self, hosts: Collection[str]) -> str:
         """Return how to take the files from the given backup. If none is given and no member is left, list the backups."""
-        from requorum.procedures.restore.configuration import advise_unpacking
-        from requorum.procedures.restore.snapshots.search import search_backups, search_bucket
+        from requorum.hosts.procedures.restore.configuration import advise_unpacking
+        from requorum.run.snapshots.search import search_backups, search_bucket
 
         run = self.run
         if source := self._source:
@@ -107,7 +107,7 @@ class RestoreProcedure(Procedure):
 
     @property
     def _replayer(self) -> Replayer:
-        from requorum.procedures.restore.salvage.replayer import Replayer
+        from requorum.hosts.procedures.restore.salvage.replayer import Replayer
 
         return self.run.resource(Replayer, Replayer)
 
@@ -154,7 +154,7 @@ class RestoreProcedure(Procedure):
         if not run.request.restore and not found.rollback and restore is None:
             if not found.problems:
                 return found
-            from requorum.procedures.restore.snapshots.search import suggest_snapshots
+            from requorum.run.snapshots.search import suggest_snapshots
 
             remotes = [run.remotes[name] for name in run.reached]
             return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
@@ -167,7 +167,7 @@ class RestoreProcedure(Procedure):
 
     def _with_alternative(self, found: Diagnosis) -> Diagnosis:
         """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
-        from requorum.procedures.restore.snapshots.alternatives import DAMAGE_CODES, offer_alternative
+        from requorum.run.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 
         run, problems = self.run, self._source.result()[1] if self._source else ()
         damage = next((one for one in found.problems if one in problems and one.code in DAMAGE_CODES), None)

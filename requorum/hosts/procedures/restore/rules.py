@@ -14,42 +14,29 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from requorum import invocation
-from requorum.consent import LossKind, flags_for
-from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.hazards.misplaced_data import undecided_hosts
-from requorum.diagnosis.lineage import host_of
-from requorum.diagnosis.loss import Loss
-from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
-from requorum.diagnosis.restores import (
-    RestoredCluster,
-    RestorePlan,
-    find_restored_cluster,
-    find_resumable,
-)
-from requorum.diagnosis.unreachable import Survey, is_declared_lost, unreachable_member_problem
-from requorum.diagnosis.verdict import rules
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.members import Hosts, classify, may_join
-from requorum.diagnosis.wording import (
-    RERUN,
-    acceptance,
-    as_sentence,
-    command,
-    lines,
-    names_of,
-    rerun_with,
-)
+from requorum.common import invocation
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
+from requorum.common.rescued import AUTH_UNKNOWN
 from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
-from requorum.facts.state.api import Member
-from requorum.facts.without_member import describe_lost
+from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.hosts.diagnosis.hazards.misplaced_data import undecided_hosts
+from requorum.hosts.diagnosis.lineage import host_of
+from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
+from requorum.hosts.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
+from requorum.hosts.diagnosis.unreachable import Survey, is_declared_lost, unreachable_member_problem
+from requorum.hosts.diagnosis.verdict import rules
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.members import Hosts, classify, may_join
+from requorum.hosts.diagnosis.wording import RERUN, acceptance, as_sentence, command, lines, names_of, rerun_with
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import RESTORED_PATH, Restore, RestoredMember
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.facts.without_member import describe_lost
 from requorum.inventory import Inventory
-from requorum.problems import Evidence, Problem
-from requorum.rescued import AUTH_UNKNOWN
+from requorum.run.loss import Loss
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
 

@@ -14,27 +14,27 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from shlex import quote
 
-from requorum.backups.snapshot_file import SnapshotError, unreadable
-from requorum.changes import sandbox, sandbox_restore
-from requorum.changes.backup import DIGEST
-from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
-from requorum.diagnosis.preflight.requirements import check_sandbox
-from requorum.diagnosis.preflight.space import Place, check_room
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
-from requorum.facts.deployment.runtime import TOOLS
-from requorum.facts.host import HostFacts
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.disk import MEASURE, Room
-from requorum.facts.restore import has_restored_data
-from requorum.problems import Problem
-from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
+from requorum.hosts.changes import sandbox, sandbox_restore
+from requorum.hosts.changes.backup import DIGEST
+from requorum.hosts.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
+from requorum.hosts.diagnosis.preflight.space import Place, check_room
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.restore import has_restored_data
+from requorum.hosts.launchers.facts.runtime import TOOLS
+from requorum.hosts.launchers.runtimes.image_tools import RemoveTools
+from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.procedures.restore.preflight import check_not_newer, check_restore_tool
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
 from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote.probes.disk import MEASURE, Room
 from requorum.remote.recording import recorded_errors
 from requorum.remote.watch import STALL_SECONDS, WATCH
-from requorum.runtimes.image_tools import RemoveTools
-from requorum.runtimes.registry import runtime_of
 
 SANDBOX_EXTRA = 200_000_000
 """What the sandbox needs apart from the database: two WAL segments, and room to grow."""

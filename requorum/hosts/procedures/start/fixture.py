@@ -4,21 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum import invocation, operations
-from requorum.changes.executor import ChangeStoppedError, Executor
-from requorum.changes.restart import EXITED
-from requorum.diagnosis.preflight.hosts import check_not_forced
-from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem
-from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.roles import Role
-from requorum.engine.survey.leaderless import probe_members
-from requorum.engine.survey.without_login import probe_quorum
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
-from requorum.procedures.start.operations import await_member, record_exit
-from requorum.procedures.start.trial import try_copies
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.hosts import operations
+from requorum.hosts.changes.restart import EXITED
+from requorum.hosts.diagnosis.preflight.hosts import check_not_forced
+from requorum.hosts.diagnosis.preflight.running import check_process, unknown_cause_problem
+from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
+from requorum.hosts.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.start.operations import await_member, record_exit
+from requorum.hosts.procedures.start.trial import try_copies
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.survey.leaderless import probe_members
+from requorum.hosts.survey.without_login import probe_quorum
+from requorum.run.executor import ChangeStoppedError, Executor
 
 
 class Starter:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.changes import Change
-from requorum.changes.data_dir import GiveDirectory
-from requorum.changes.restart import AwaitMember, GiveData
-from requorum.diagnosis.preflight.capacity import seconds_to_load
-from requorum.diagnosis.preflight.requirements import new_owner_of
-from requorum.diagnosis.preflight.stopped import START, exit_key
-from requorum.facts.host import HostFacts
-from requorum.operations import etcd, marker
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.data_dir import GiveDirectory
+from requorum.hosts.changes.restart import AwaitMember, GiveData
+from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
+from requorum.hosts.diagnosis.preflight.requirements import new_owner_of
+from requorum.hosts.diagnosis.preflight.stopped import START, exit_key
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations import etcd, marker
 
 
 def give_data(facts: HostFacts) -> list[Change]:

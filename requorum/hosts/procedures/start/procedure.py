@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from requorum.consent import LossKind
-from requorum.diagnosis.preflight.requirements import check_user_access
-from requorum.diagnosis.preflight.start_failures import check_ownership
-from requorum.diagnosis.preflight.stopped import (
+from requorum.common.consent import LossKind
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.requirements import check_user_access
+from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
+from requorum.hosts.diagnosis.preflight.stopped import (
     EXITS,
     PERMISSIONS,
     START,
@@ -17,16 +18,15 @@ from requorum.diagnosis.preflight.stopped import (
     is_failing_now,
     is_stopped,
 )
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine import locks
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import RepairWork
-from requorum.problems import Problem
-from requorum.procedures.base import Item
-from requorum.procedures.companions import describe_companions
-from requorum.procedures.consequences import about
-from requorum.procedures.repair import Repair
-from requorum.procedures.start.trial import try_copies
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.companions import describe_companions
+from requorum.hosts.procedures.consequences import about
+from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.start.trial import try_copies
+from requorum.hosts.recovery import locks
 
 _WITHOUT_LOGIN = (
     "etcd authentication is enabled, and the inventory has no etcd.auth. The run will verify the quorum. "

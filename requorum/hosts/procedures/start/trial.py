@@ -10,18 +10,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from requorum.changes import sandbox
-from requorum.changes.base import quote
-from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
-from requorum.engine.survey.surveyor import Surveyor
+from requorum.common.threads import read_each
 from requorum.etcd.storage.data_dir import Trial
 from requorum.etcd.versions import release_of, shown
-from requorum.facts.deployment.runtime import TOOL
-from requorum.facts.host import HostFacts
-from requorum.facts.state.service_log import parse_copy_crash
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.base import quote
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.service_log import parse_copy_crash
+from requorum.hosts.launchers.facts.runtime import TOOL
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import RemoteError, Result
 from requorum.remote.watch import with_watch
-from requorum.threads import read_each
 
 _HAS_LOADED = "ready to serve client requests|publish error|failed to publish"
 """The copy is not forced, because that can fail on sound data. Without its peers, it gives up publishing after 5 s."""

@@ -7,21 +7,21 @@ from itertools import pairwise
 from shlex import quote
 from typing import TYPE_CHECKING
 
-from requorum.client.base import Pair
-from requorum.client.host import HostClient
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.comparisons.hashes import page_bounds
-from requorum.engine.run import Run
+from requorum.common.request import UndeleteRequest
+from requorum.etcd.api.client import Pair
 from requorum.etcd.snapshot import Replayed
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.facts.state.key_pages import page_bytes
-from requorum.procedures.undelete.facts import Keys, OldKeys
+from requorum.hosts.changes.etcd_client import HostClient
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.facts.state.key_pages import page_bytes
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons.hashes import page_bounds
+from requorum.offline.salvage.advice import UndeleteAdvice
 from requorum.remote import harmless
-from requorum.request import UndeleteRequest
-from requorum.salvage.advice import UndeleteAdvice
+from requorum.run.undelete.facts import Keys, OldKeys
 
 if TYPE_CHECKING:
-    from requorum.procedures.restore.salvage.replayer import Replayer
+    from requorum.hosts.procedures.restore.salvage.replayer import Replayer
 
 _ONE_PAGE = 16 << 20
 
@@ -60,7 +60,7 @@ class HostKeys(OldKeys):
 
     def _from_replay(self) -> Keys | None:
         # The other sources must not pay for this import.
-        from requorum.procedures.restore.salvage.replayer import Replayer
+        from requorum.hosts.procedures.restore.salvage.replayer import Replayer
 
         request = self._request
         if self._replayer is None:

@@ -6,34 +6,36 @@ from collections.abc import Callable
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
-from requorum import invocation
-from requorum.changes.base import Change
-from requorum.changes.executor import Executor
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.client.base import EtcdClient
-from requorum.client.host import HostClient
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm, is_out_of_space
-from requorum.diagnosis.preflight.hosts import check_can_back_up
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.backups.fetch import check_fetch_space
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.platforms.kubernetes.pause import Pause, plan_pause
-from requorum.problems import Problem
-from requorum.procedures.base import Procedure
-from requorum.procedures.quota import rules as space
-from requorum.procedures.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
-from requorum.procedures.undelete.changes import NeedlessWrite
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
+from requorum.etcd.api.client import EtcdClient
+from requorum.hosts.changes.base import Change
+from requorum.hosts.changes.etcd_client import HostClient
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.clients.kubernetes.pause import Pause, plan_pause
+from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm, is_out_of_space
+from requorum.hosts.diagnosis.preflight.hosts import check_can_back_up
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.base import Procedure
+from requorum.hosts.procedures.quota import rules as space
+from requorum.hosts.recovery.backups.fetch import check_fetch_space
+from requorum.hosts.recovery.run import Run
+from requorum.run.executor import Executor
+from requorum.run.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
+from requorum.run.undelete.changes import NeedlessWrite
 
 if TYPE_CHECKING:
-    from requorum.procedures.undelete.host_keys import HostKeys
+    from requorum.hosts.procedures.undelete.host_keys import HostKeys
 
 
 class Undelete(BaseUndelete[Run], Procedure):
     @property
     def _old_keys(self) -> HostKeys:
-        from requorum.procedures.undelete.host_keys import HostKeys  # an ordinary run must not pay for this import
+        from requorum.hosts.procedures.undelete.host_keys import (
+            HostKeys,  # an ordinary run must not pay for this import
+        )
 
         return self.run.resource(HostKeys, lambda run: HostKeys(run, self._request))
 

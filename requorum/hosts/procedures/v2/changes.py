@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes import ScriptChange, sandbox
-from requorum.changes.base import quote
+from requorum.common.parsing.backup_names import SUMS
 from requorum.etcd.storage.v2_keys import READ2
-from requorum.facts.state.v2_api import CTL2, DENIED
-from requorum.parsing.backup_names import SUMS
+from requorum.hosts.changes import ScriptChange, sandbox
+from requorum.hosts.changes.base import quote
+from requorum.hosts.facts.state.v2_api import CTL2, DENIED
 from requorum.remote.sync import SYNC_PROGRAM
 
 COPY = "copy.keys"

@@ -13,16 +13,16 @@ from contextvars import copy_context
 from requorum.audit.journal.file import JournalError
 from requorum.audit.journal.records import Noted, Planned
 from requorum.audit.plan_comparison import FRESH_SNAPSHOT
-from requorum.changes.backup import SaveSnapshot, SaveSnapshotAlongside
-from requorum.changes.executor import OrphanedError
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.backups.fetch import fetch_later
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.local_disk import measure_locally
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import Room
-from requorum.operations.backup import save_snapshot, snapshot_copy
+from requorum.hosts.changes.backup import SaveSnapshot, SaveSnapshotAlongside
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations.backup import save_snapshot, snapshot_copy
+from requorum.hosts.recovery.backups.fetch import fetch_later
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.offline.local_disk import measure_locally
+from requorum.remote.probes.disk import Room
+from requorum.run.executor import OrphanedError
 
 SMALLEST_BYTES = 32 << 20
 """A smaller database is saved and fetched in about a second."""

@@ -20,22 +20,22 @@ from typing import cast
 
 from requorum.audit.journal.file import Journal, JournalError, Tail
 from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
-from requorum.backups.format import SavedFile
-from requorum.changes.archive import find_fault
-from requorum.changes.base import ChangeFailedError, Shell
-from requorum.changes.executor import Executor
-from requorum.changes.fetch import Downloads, FetchCancelledError, FetchTree
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.diagnosis.preflight.space import Place, check_room
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.local_disk import measure_locally
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.operations.backup import BackupPaths, Copy, data_copies
-from requorum.parsing.backup_names import SUMS
-from requorum.problems import Problem
+from requorum.common.parsing.backup_names import SUMS
+from requorum.common.problems import Problem
+from requorum.hosts.changes.archive import find_fault
+from requorum.hosts.changes.base import ChangeFailedError, Shell
+from requorum.hosts.changes.fetch import Downloads, FetchCancelledError, FetchTree
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.diagnosis.preflight.space import Place, check_room
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations.backup import BackupPaths, Copy, data_copies
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.offline.backups.format import SavedFile
+from requorum.offline.local_disk import measure_locally
 from requorum.remote import CommandEnded, Remote, RemoteError, harmless
+from requorum.run.executor import Executor
 
 POLL_SECONDS = 0.1
 CANCEL_SECONDS = 2.0

@@ -6,13 +6,13 @@ import re
 import shlex
 from pathlib import PurePosixPath
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.wording import rerun_with
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
-from requorum.engine.survey.member_data import verify_database
+from requorum.common.decisions import Decisions
+from requorum.common.parsing.backup_names import SUMS
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.errors import DataError
-from requorum.parsing.backup_names import SUMS
-from requorum.problems import Evidence, Problem
+from requorum.hosts.diagnosis.wording import rerun_with
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, discard_advice
+from requorum.hosts.survey.member_data import verify_database
 from requorum.remote import UnexpectedOutputError, harmless
 
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)

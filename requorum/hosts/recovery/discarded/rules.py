@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from requorum.consent import LossKind
-from requorum.diagnosis.assessment.hosts import CRASHES, UNREADABLE, Standing
-from requorum.diagnosis.assessment.means import HISTORIES, REPLACE
-from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.common.consent import LossKind
+from requorum.hosts.diagnosis.assessment.hosts import CRASHES, UNREADABLE, Standing
+from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.inventory import Inventory
 
 

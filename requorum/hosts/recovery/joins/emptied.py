@@ -10,11 +10,11 @@ import math
 from dataclasses import replace
 
 from requorum.audit.journal.records import StepEnded
-from requorum.diagnosis.verdict.members import find_emptied_joiners
-from requorum.diagnosis.verdict.result import in_order
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.verdict.members import find_emptied_joiners
+from requorum.hosts.diagnosis.verdict.result import in_order
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 
 LEARNING_STEP = 49.5
 _LEARNING_FUNCTION = "test_learn_settings"

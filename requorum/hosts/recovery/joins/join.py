@@ -11,26 +11,26 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from requorum import progress
 from requorum.audit.journal.file import JournalError
-from requorum.diagnosis.lineage import host_of
-from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
-from requorum.diagnosis.preflight.hosts import LEAVE_OUT
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import restore_command
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.engine.survey.histories import have_common_record
+from requorum.common import progress
+from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.threads import read_each
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voters_of
-from requorum.facts import marker
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import CTL
-from requorum.facts.state.api import LEARNER_REFUSAL, Member
-from requorum.problems import REBUILD, Evidence, Problem
+from requorum.hosts.diagnosis.lineage import host_of
+from requorum.hosts.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
+from requorum.hosts.diagnosis.preflight.hosts import LEAVE_OUT
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.diagnosis.wording import restore_command
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.api import LEARNER_REFUSAL, Member
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.histories import have_common_record
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
-from requorum.threads import read_each
 
 
 class Learner:

@@ -17,32 +17,38 @@ from itertools import compress
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from requorum import invocation
-from requorum.diagnosis.lineage import is_freshly_bootstrapped
-from requorum.diagnosis.unreachable import Survey, likely_urls
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine import locks, waits
-from requorum.engine.comparisons.hashes import COMPACTED, DatabaseFile, has_same_hash, page_bounds, require_revision
-from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.run import Run
-from requorum.engine.survey.member_data import fetched_store
-from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, as_unreachable, foreign_urls
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.common.threads import map_concurrently, start_daemon
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.network import ports
-from requorum.facts.shell import PROBE
-from requorum.facts.state.database import read_database
-from requorum.facts.without_member import emptied_hosts
+from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
+from requorum.hosts.diagnosis.unreachable import Survey, likely_urls
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.shell import PROBE
+from requorum.hosts.facts.without_member import emptied_hosts
+from requorum.hosts.recovery import locks, waits
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons.hashes import (
+    COMPACTED,
+    DatabaseFile,
+    has_same_hash,
+    page_bounds,
+    require_revision,
+)
+from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
+from requorum.hosts.survey.member_data import fetched_store
+from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, as_unreachable, foreign_urls
 from requorum.inventory import EtcdHost
-from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.connection import connect
 from requorum.remote.control_lock import LockedError
 from requorum.remote.dialler import BRIEF_SECONDS, Dialler
 from requorum.remote.endpoint import resolve
-from requorum.threads import map_concurrently, start_daemon
+from requorum.remote.probes import ports
+from requorum.remote.probes.database import read_database
 
 Seen = TypeVar("Seen")
 

@@ -12,22 +12,22 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 
-from requorum import progress
-from requorum.backups.key_store import with_bump_record
-from requorum.changes.backup import saved_hash
-from requorum.changes.sandbox_restore import checksum_query, hash_script, hashkv_query
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.diagnosis.wording import LogAdvice
-from requorum.engine.comparisons.revision_hash import hash_at
-from requorum.engine.survey.surveyor import unexpected_answer
+from requorum.common import progress
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
-from requorum.facts.bump import ForcedCopy
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import CTL, PROBE
-from requorum.facts.state import key_pages
-from requorum.facts.state.api import Hash, checksum_command, hash_command, parse_hash
-from requorum.facts.state.key_pages import encode_bounds
+from requorum.hosts.changes.backup import saved_hash
+from requorum.hosts.changes.sandbox_restore import checksum_query, hash_script, hashkv_query
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.diagnosis.wording import LogAdvice
+from requorum.hosts.facts.bump import ForcedCopy
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import CTL, PROBE
+from requorum.hosts.facts.state import key_pages
+from requorum.hosts.facts.state.api import Hash, checksum_command, hash_command, parse_hash
+from requorum.hosts.facts.state.key_pages import encode_bounds
+from requorum.hosts.survey.comparisons.revision_hash import hash_at
+from requorum.hosts.survey.surveyor import unexpected_answer
+from requorum.offline.backups.key_store import with_bump_record
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.answers import parse_answer
 from requorum.remote.result import Result

@@ -9,22 +9,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
-from requorum.diagnosis.assessment.means import Shortfall
-from requorum.engine.comparisons.hashes import COMPACTED, page_bounds
-from requorum.engine.comparisons.keys import served_keys
-from requorum.engine.survey.authentication import is_auth_enabled
-from requorum.engine.survey.histories import find_keyless
-from requorum.engine.survey.member_data import stored_digests
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.facts.bump import has_v2_data
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import PROBE
-from requorum.facts.state.database import read_database
+from requorum.hosts.diagnosis.assessment.means import Shortfall
+from requorum.hosts.facts.bump import has_v2_data
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import PROBE
+from requorum.hosts.survey.authentication import is_auth_enabled
+from requorum.hosts.survey.comparisons.hashes import COMPACTED, page_bounds
+from requorum.hosts.survey.comparisons.keys import served_keys
+from requorum.hosts.survey.histories import find_keyless
+from requorum.hosts.survey.member_data import stored_digests
 from requorum.remote import Remote, UnexpectedOutputError
+from requorum.remote.probes.database import read_database
 
 _ATTEMPTS = 5
 

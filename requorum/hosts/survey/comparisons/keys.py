@@ -14,14 +14,14 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice, pairwise
 
-from requorum import progress
-from requorum.backups.key_store import KeyValue, SnapshotStore
-from requorum.changes.backup import DIGEST
-from requorum.engine.comparisons.hashes import COMPACTED
-from requorum.engine.survey.surveyor import unexpected_answer
-from requorum.facts.bump import ForcedCopy
-from requorum.facts.shell import CTL
-from requorum.facts.state import key_pages
+from requorum.common import progress
+from requorum.hosts.changes.backup import DIGEST
+from requorum.hosts.facts.bump import ForcedCopy
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state import key_pages
+from requorum.hosts.survey.comparisons.hashes import COMPACTED
+from requorum.hosts.survey.surveyor import unexpected_answer
+from requorum.offline.backups.key_store import KeyValue, SnapshotStore
 from requorum.remote import Remote, UnexpectedOutputError
 
 KEYS_SHOWN = 10

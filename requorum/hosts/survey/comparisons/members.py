@@ -14,17 +14,17 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import NamedTuple
 
-from requorum import progress
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.comparisons.hashes import hash_keys, hash_store, page_bounds
-from requorum.engine.comparisons.keys import KEYS_SHOWN
-from requorum.engine.survey.surveyor import unexpected_answer
-from requorum.facts.host import Agreement, HostFacts
-from requorum.facts.shell import CTL, PROBE
-from requorum.facts.state.api import Hash
-from requorum.facts.state.key_pages import PAGES, encode_bounds
+from requorum.common import progress
+from requorum.common.threads import read_each
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
+from requorum.hosts.facts.host import Agreement, HostFacts
+from requorum.hosts.facts.shell import CTL, PROBE
+from requorum.hosts.facts.state.api import Hash
+from requorum.hosts.facts.state.key_pages import PAGES, encode_bounds
+from requorum.hosts.survey.comparisons.hashes import hash_keys, hash_store, page_bounds
+from requorum.hosts.survey.comparisons.keys import KEYS_SHOWN
+from requorum.hosts.survey.surveyor import unexpected_answer
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError
-from requorum.threads import read_each
 
 _ATTEMPTS = 4
 _PAGES_FETCHED = 3

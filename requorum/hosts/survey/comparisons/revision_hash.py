@@ -11,10 +11,10 @@ import base64
 import json
 from dataclasses import dataclass, replace
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.protobuf import encode
-from requorum.facts.shell import CTL, PROBE
-from requorum.facts.state.api import Hash, hash_command, parse_hash
+from requorum.hosts.facts.shell import CTL, PROBE
+from requorum.hosts.facts.state.api import Hash, hash_command, parse_hash
 from requorum.remote import Remote, harmless
 
 _CURRENT = 0

@@ -8,27 +8,27 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Literal, TypeVar
 
-from requorum import invocation
 from requorum.audit.journal.records import StoreMeasured
-from requorum.consent import LossKind, flags_for
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import command as command_line
-from requorum.engine.comparisons.hashes import (
+from requorum.common import invocation
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.problems import Problem
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.diagnosis.wording import command as command_line
+from requorum.hosts.facts.bump import ForcedCopy, is_bumped, parse_forced_copy
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.survey.comparisons.hashes import (
     DatabaseFile,
     count_keys,
     has_hashes_of_copy,
     has_same_hash,
     page_bounds,
 )
-from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.survey.member_data import fetched_store
-from requorum.etcd.storage.backend import read_db
-from requorum.etcd.storage.errors import DataError
-from requorum.facts.bump import ForcedCopy, is_bumped, parse_forced_copy
-from requorum.facts.state.database import read_database
-from requorum.problems import Problem
+from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
+from requorum.hosts.survey.member_data import fetched_store
 from requorum.remote import RemoteError, UnexpectedOutputError, harmless
+from requorum.remote.probes.database import read_database
 
 Result = TypeVar("Result")
 

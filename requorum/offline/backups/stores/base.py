@@ -14,8 +14,8 @@ from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime, timezone
 from pathlib import Path
 
-from requorum.backups.format import Backup, Manifest, SavedFile, directory_name
-from requorum.parsing.location import Location
+from requorum.common.parsing.location import Location
+from requorum.offline.backups.format import Backup, Manifest, SavedFile, directory_name
 
 Write = Callable[[bytes], object]
 

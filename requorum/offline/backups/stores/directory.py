@@ -10,9 +10,17 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from requorum.backups.format import PARTIAL, Backup, LocalFolder, Manifest, directory_name, is_backup_name, list_backups
-from requorum.backups.stores.base import NewBackup, Store, StoreError, Write
-from requorum.parsing.backup_names import MANIFEST
+from requorum.common.parsing.backup_names import MANIFEST
+from requorum.offline.backups.format import (
+    PARTIAL,
+    Backup,
+    LocalFolder,
+    Manifest,
+    directory_name,
+    is_backup_name,
+    list_backups,
+)
+from requorum.offline.backups.stores.base import NewBackup, Store, StoreError, Write
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.control_lock import Lock
 

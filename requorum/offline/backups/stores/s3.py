@@ -21,11 +21,19 @@ from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import IO, Any
 
-from requorum.backups.format import PARTIAL, Backup, BackupError, Manifest, directory_name, is_backup_name, read_backup
-from requorum.backups.stores.base import NewBackup, Store, StoreError, Write
-from requorum.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client
-from requorum.parsing.backup_names import MANIFEST
-from requorum.parsing.location import S3Url
+from requorum.common.parsing.backup_names import MANIFEST
+from requorum.common.parsing.location import S3Url
+from requorum.offline.backups.format import (
+    PARTIAL,
+    Backup,
+    BackupError,
+    Manifest,
+    directory_name,
+    is_backup_name,
+    read_backup,
+)
+from requorum.offline.backups.stores.base import NewBackup, Store, StoreError, Write
+from requorum.offline.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client
 from requorum.remote.control_lock import LockedError, start_time
 
 ABANDONED_AFTER = timedelta(hours=48)

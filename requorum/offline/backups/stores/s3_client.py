@@ -20,10 +20,10 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlsplit
 
-from requorum.audit.text import first_line
-from requorum.backups.stores.base import StoreError
-from requorum.parsing.location import S3Url
-from requorum.parsing.urls import HIDDEN
+from requorum.common.parsing.location import S3Url
+from requorum.common.parsing.urls import HIDDEN
+from requorum.common.text import first_line
+from requorum.offline.backups.stores.base import StoreError
 from requorum.remote.redact import redact
 
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from itertools import combinations, product
 
 from requorum.etcd.storage.descent import Relation
-from requorum.salvage.agreement import Copy, Disagreement, compare_keys
-from requorum.salvage.inspection.histories import Histories, History, is_newer
-from requorum.salvage.inspection.member import Inspection
+from requorum.offline.salvage.agreement import Copy, Disagreement, compare_keys
+from requorum.offline.salvage.inspection.histories import Histories, History, is_newer
+from requorum.offline.salvage.inspection.member import Inspection
 
 _IS_SHARED = {Relation.SAME: True, Relation.DIFFERENT: False}
 

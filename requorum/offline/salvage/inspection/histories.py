@@ -16,8 +16,8 @@ from requorum.etcd.storage.ancestry import has_writes, is_produced_by
 from requorum.etcd.storage.descent import Relation, State, has_restore_between, is_altered_copy, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.salvage.inputs import Input
-from requorum.salvage.inspection.member import Inspection
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.inspection.member import Inspection
 
 
 @dataclass

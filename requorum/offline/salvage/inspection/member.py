@@ -9,10 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
-from requorum import progress
-from requorum.backups.database_file import Database, FileImage, inspect_database
-from requorum.backups.key_store import SnapshotStore
-from requorum.backups.snapshot_file import read_local, unreadable
+from requorum.common import progress
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.ancestry import count_writes, has_writes, is_produced_by
 from requorum.etcd.storage.backend import DbMember, read_db, serve_image
@@ -24,8 +21,11 @@ from requorum.etcd.storage.wal.log import NAME, Log
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import capabilities
-from requorum.salvage.input_files import map_segment
-from requorum.salvage.inputs import Input
+from requorum.offline.backups.database_file import Database, FileImage, inspect_database
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups.snapshot_file import read_local, unreadable
+from requorum.offline.salvage.input_files import map_segment
+from requorum.offline.salvage.inputs import Input
 
 Start = Literal["yes", "no", "unsafe", "after-restore"]
 """Whether etcd would start. With `unsafe`, it may start without an error and lose writes."""

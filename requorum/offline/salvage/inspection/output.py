@@ -6,21 +6,21 @@ import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from requorum import invocation
-from requorum.audit.text import plural, size
-from requorum.backups.database_file import Database
+from requorum.common import invocation
+from requorum.common.invocation import as_argument
+from requorum.common.parsing.urls import without_credentials
+from requorum.common.parsing.utf8 import escape, printable
+from requorum.common.request import identity_arguments
+from requorum.common.text import plural, size
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.usage import Consumer
-from requorum.invocation import as_argument
-from requorum.parsing.urls import without_credentials
-from requorum.parsing.utf8 import escape, printable
-from requorum.request import identity_arguments
-from requorum.salvage.advice import find_unused_output
-from requorum.salvage.inputs import describe_unopened
-from requorum.salvage.inspection.comparison import Comparison
-from requorum.salvage.inspection.member import Inspection
-from requorum.salvage.inspection.space import align, list_keys, list_prefixes
+from requorum.offline.backups.database_file import Database
+from requorum.offline.salvage.advice import find_unused_output
+from requorum.offline.salvage.inputs import describe_unopened
+from requorum.offline.salvage.inspection.comparison import Comparison
+from requorum.offline.salvage.inspection.member import Inspection
+from requorum.offline.salvage.inspection.space import align, list_keys, list_prefixes
 
 Row = tuple[str, str | list[str]]
 """A label, with prose or with lines that are not wrapped."""
@@ -150,7 +150,7 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     if db is None or usage is None or "NOSPACE" not in _alarms(shown):
         return
     # This import would slow down every other inspection.
-    from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
+    from requorum.hosts.diagnosis.preflight.capacity import has_room, suggest_quota
 
     quota = suggest_quota(db.size)
     yield Step(

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from requorum.audit.text import plural
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.salvage.advice import PathAdvice
-from requorum.salvage.inputs import Input
-from requorum.salvage.last_resort import summarize
-from requorum.salvage.rebuild import open_sources
+from requorum.common.text import plural
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import PathAdvice
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.last_resort import summarize
+from requorum.offline.salvage.rebuild import open_sources
 
 
 def predict_rescue(inputs: Sequence[Input], *, is_asked: bool) -> tuple[list[str], dict[str, Any] | None]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.audit.text import plural, size
+from requorum.common.parsing.utf8 import escape
+from requorum.common.text import plural, size
 from requorum.etcd.storage.usage import Consumer, Usage
-from requorum.parsing.utf8 import escape
 
 
 def list_keys(keys: Sequence[Consumer]) -> list[str]:

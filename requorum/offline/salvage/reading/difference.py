@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 
-from requorum.parsing.utf8 import escape
-from requorum.salvage.reading.pairing import Side, compare
+from requorum.common.parsing.utf8 import escape
+from requorum.offline.salvage.reading.pairing import Side, compare
 
 KINDS = {"-": "removed", "~": "changed", "+": "added"}
 _LINES = 18

@@ -6,9 +6,9 @@ import json
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
 
-from requorum.backups.key_store import KeyValue
-from requorum.parsing.utf8 import escape
-from requorum.salvage.reading.selection import Selection
+from requorum.common.parsing.utf8 import escape
+from requorum.offline.backups.key_store import KeyValue
+from requorum.offline.salvage.reading.selection import Selection
 
 
 def for_terminal(value: bytes, encoding: str) -> bytes:

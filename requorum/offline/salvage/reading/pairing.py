@@ -12,14 +12,14 @@ from array import array
 from collections.abc import Iterator
 from contextlib import closing
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.backend import find_buckets, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Item, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import leaves, page_at
 from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.protobuf import parse
-from requorum.salvage.reading.source import Source
-from requorum.salvage.reading.wal_changes import WalChanges
+from requorum.offline.salvage.reading.source import Source
+from requorum.offline.salvage.reading.wal_changes import WalChanges
 
 # A record's place is one number, which grows with its revision. From the highest bits down, it has the count of the earlier
 # leaves, the index in its leaf, and two flags. A record of the WAL has `_IN_WAL` and its own count instead of the first two.

@@ -8,11 +8,11 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from requorum.backups.database_file import FileImage
-from requorum.salvage.reading.selection import Selection
+from requorum.offline.backups.database_file import FileImage
+from requorum.offline.salvage.reading.selection import Selection
 
 if TYPE_CHECKING:
-    from requorum.salvage.reach import Reach
+    from requorum.offline.salvage.reach import Reach
 
 
 class Past:
@@ -27,7 +27,7 @@ class Past:
 
     @cached_property
     def _reaches(self) -> list[Reach]:
-        from requorum.salvage.rebuild import open_sources  # Most requests do not need this slow import.
+        from requorum.offline.salvage.rebuild import open_sources  # Most requests do not need this slow import.
 
         source = self._newest.source
         if not source.may_have_more_revisions:

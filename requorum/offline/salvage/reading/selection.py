@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import chain, islice
 
-from requorum import progress
-from requorum.backups.key_store import KeyIndex, KeyValue
+from requorum.common import progress
 from requorum.etcd.storage.backend import find_buckets, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.bolt_reader import leaves
 from requorum.etcd.storage.mvcc import KeyRange
-from requorum.salvage.reading.source import Source
-from requorum.salvage.reading.wal_changes import Change, WalChanges
+from requorum.offline.backups.key_store import KeyIndex, KeyValue
+from requorum.offline.salvage.reading.source import Source
+from requorum.offline.salvage.reading.wal_changes import Change, WalChanges
 
 
 class Selection:

@@ -10,22 +10,22 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from requorum.audit.text import plural
-from requorum.backups.database_file import FileImage
-from requorum.backups.snapshot_file import SnapshotError
+from requorum.common.text import plural
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.requests import possible_writes, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.salvage.advice import PathAdvice
-from requorum.salvage.choice import Choice, describe_input
-from requorum.salvage.input_files import refusal
-from requorum.salvage.inputs import Input, describe_unopened, open_inputs
-from requorum.salvage.inspection.comparison import compare
-from requorum.salvage.inspection.histories import Histories, History
-from requorum.salvage.inspection.member import Inspection, inspect_input
+from requorum.offline.backups.database_file import FileImage
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import PathAdvice
+from requorum.offline.salvage.choice import Choice, describe_input
+from requorum.offline.salvage.input_files import refusal
+from requorum.offline.salvage.inputs import Input, describe_unopened, open_inputs
+from requorum.offline.salvage.inspection.comparison import compare
+from requorum.offline.salvage.inspection.histories import Histories, History
+from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 
 _UNCOMMITTED = "a write to it in the WAL may not have been committed"
 
@@ -196,8 +196,8 @@ def _advice_for(path: Path, preferred: str) -> PathAdvice:
 
 def _salvage(source: Source, found: Sequence[Inspection], files: ExitStack) -> Stretch:
     """Give the source the database that `requorum salvage` would choose or rescue. Return the entries after it."""
-    from requorum.salvage.rebuild import open_sources  # Intact files do not need these slow imports.
-    from requorum.salvage.sources import find_writer
+    from requorum.offline.salvage.rebuild import open_sources  # Intact files do not need these slow imports.
+    from requorum.offline.salvage.sources import find_writer
 
     sources = files.enter_context(open_sources(source.inputs, source.advice))
     has_lost_keys = any(one.may_have_lost_keys and one.damage for one in found)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.protobuf import encode
@@ -15,7 +15,7 @@ from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.storage.wal_records import RecordingKeyspace
 from requorum.etcd.storage.writer import read_releases
 from requorum.etcd.versions import NEWEST_REHEARSED, OLDEST, capabilities, release_of, shown
-from requorum.salvage.reading.source import Source, describe_writes
+from requorum.offline.salvage.reading.source import Source, describe_writes
 
 
 class Change(NamedTuple):

@@ -9,7 +9,7 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.ancestry import is_bumped
 from requorum.etcd.storage.requests import (
     Auth,
@@ -24,7 +24,7 @@ from requorum.etcd.storage.requests import (
     read_request,
 )
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.salvage.rescue.records import fingerprint, unpack
+from requorum.offline.salvage.rescue.records import fingerprint, unpack
 
 
 class Outline:

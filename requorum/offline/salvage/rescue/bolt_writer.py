@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import BinaryIO, TypeAlias
 
-from requorum.backups.format import sha256_of
 from requorum.etcd.storage.bolt_pages import (
     BRANCH,
     BRANCH_ITEM,
@@ -21,6 +20,7 @@ from requorum.etcd.storage.bolt_pages import (
     encode_meta,
 )
 from requorum.etcd.storage.errors import DataError
+from requorum.offline.backups.format import sha256_of
 
 Items: TypeAlias = Iterable[tuple[bytes, bytes]]
 """Keys and values, in ascending order of the keys."""

@@ -14,7 +14,7 @@ from requorum.etcd.storage.backend import read_learners, read_member
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.patroni import json_object
 from requorum.etcd.storage.protobuf import parse
-from requorum.salvage.rescue.pages import MAX_REVISION, Pages
+from requorum.offline.salvage.rescue.pages import MAX_REVISION, Pages
 
 Items: TypeAlias = dict[bytes, bytes]
 

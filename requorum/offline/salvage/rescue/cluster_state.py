@@ -19,8 +19,8 @@ from requorum.etcd.storage.protobuf import encode, encode_field, parse
 from requorum.etcd.storage.requests import Auth, Grant, Request, Sender, SetAlarm, read_sender
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import Capabilities
-from requorum.salvage.rescue.anchors import Outline, puts_of
-from requorum.salvage.rescue.tree import Tree
+from requorum.offline.salvage.rescue.anchors import Outline, puts_of
+from requorum.offline.salvage.rescue.tree import Tree
 
 AUTH_BUCKETS = frozenset({b"auth", b"authUsers", b"authRoles"})
 

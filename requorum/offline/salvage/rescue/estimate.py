@@ -9,7 +9,7 @@ Only `Estimate` changes these numbers, both its own and the copies in the versio
 
 from __future__ import annotations
 
-from requorum.salvage.rescue.keys import Version
+from requorum.offline.salvage.rescue.keys import Version
 
 _RECENT = 1000
 """How many of the last writes a comparison can give their revisions."""

@@ -7,9 +7,9 @@ import os
 from collections.abc import Sequence
 from itertools import groupby
 
-from requorum import progress
-from requorum.salvage.rescue.records import SUB_BITS, SUSPECT, Ranges, Record, find_records, prefix_of, unpack
-from requorum.salvage.rescue.tree import Tree
+from requorum.common import progress
+from requorum.offline.salvage.rescue.records import SUB_BITS, SUSPECT, Ranges, Record, find_records, prefix_of, unpack
+from requorum.offline.salvage.rescue.tree import Tree
 
 
 class History:

@@ -9,9 +9,9 @@ from typing import TypeAlias
 from requorum.etcd.storage.key_order import KeyOrder
 from requorum.etcd.storage.requests import Put, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.salvage.rescue.anchors import puts_of
-from requorum.salvage.rescue.history import History
-from requorum.salvage.rescue.records import DAMAGED, Record, unpack
+from requorum.offline.salvage.rescue.anchors import puts_of
+from requorum.offline.salvage.rescue.history import History
+from requorum.offline.salvage.rescue.records import DAMAGED, Record, unpack
 
 Source: TypeAlias = "Record | tuple[Stretch, int, int]"
 """Where a value is: in a record, or in the put with some number in the entry with some index."""

@@ -11,16 +11,16 @@ from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import encode, encode_field
-from requorum.salvage.rescue.bolt_writer import write_database
-from requorum.salvage.rescue.cluster_state import ClusterState
-from requorum.salvage.rescue.history import History
-from requorum.salvage.rescue.keys import Version
-from requorum.salvage.rescue.records import DAMAGED, Ranges, Record, unpack
-from requorum.salvage.rescue.replay import Replay
-from requorum.salvage.rescue.result import UncertainKey
+from requorum.offline.salvage.rescue.bolt_writer import write_database
+from requorum.offline.salvage.rescue.cluster_state import ClusterState
+from requorum.offline.salvage.rescue.history import History
+from requorum.offline.salvage.rescue.keys import Version
+from requorum.offline.salvage.rescue.records import DAMAGED, Ranges, Record, unpack
+from requorum.offline.salvage.rescue.replay import Replay
+from requorum.offline.salvage.rescue.result import UncertainKey
 
 LEASE_SECONDS = 3600
 """The TTL of a lease that is lost, but still has keys."""

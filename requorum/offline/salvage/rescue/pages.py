@@ -14,11 +14,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage import bolt_pages as bolt
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import NUMBER, signed, varint
-from requorum.salvage.rescue.records import DAMAGED, SOUND, SUB_BITS, SUSPECT, Record
+from requorum.offline.salvage.rescue.records import DAMAGED, SOUND, SUB_BITS, SUSPECT, Record
 
 MAX_REVISION = 1 << 62
 _MAX_PAGE = 128 << 20

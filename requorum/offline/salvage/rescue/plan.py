@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from requorum.audit.text import plural
+from requorum.common.text import plural
 from requorum.etcd.storage.backend import read_member
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
-from requorum.salvage.rescue.anchors import Outline
-from requorum.salvage.rescue.cluster_state import AUTH_BUCKETS, ClusterState
-from requorum.salvage.rescue.history import History
-from requorum.salvage.rescue.outcome import LEASE_SECONDS, Outcome
-from requorum.salvage.rescue.replay import Replay
-from requorum.salvage.rescue.result import Database, Rescue
-from requorum.salvage.rescue.tree import Tree
+from requorum.offline.salvage.rescue.anchors import Outline
+from requorum.offline.salvage.rescue.cluster_state import AUTH_BUCKETS, ClusterState
+from requorum.offline.salvage.rescue.history import History
+from requorum.offline.salvage.rescue.outcome import LEASE_SECONDS, Outcome
+from requorum.offline.salvage.rescue.replay import Replay
+from requorum.offline.salvage.rescue.result import Database, Rescue
+from requorum.offline.salvage.rescue.tree import Tree
 
 _SHOWN = 3
 """How many ranges of revisions a sentence names."""

@@ -14,19 +14,19 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 
-from requorum import progress
+from requorum.common import progress
 from requorum.etcd.storage.ancestry import is_bumped
 from requorum.etcd.storage.mvcc import VALUE, Key, KeyRange, as_replayed, evaluate
 from requorum.etcd.storage.requests import Compare, Delete, Operation, Put, Range, Revoke, Txn, read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import Capabilities
-from requorum.salvage.rescue.anchors import Outline, puts_of
-from requorum.salvage.rescue.cluster_state import ClusterState
-from requorum.salvage.rescue.estimate import Estimate
-from requorum.salvage.rescue.history import History
-from requorum.salvage.rescue.keys import Keys, Version
-from requorum.salvage.rescue.records import Ranges, Record
+from requorum.offline.salvage.rescue.anchors import Outline, puts_of
+from requorum.offline.salvage.rescue.cluster_state import ClusterState
+from requorum.offline.salvage.rescue.estimate import Estimate
+from requorum.offline.salvage.rescue.history import History
+from requorum.offline.salvage.rescue.keys import Keys, Version
+from requorum.offline.salvage.rescue.records import Ranges, Record
 
 _MOD_REVISION, _EQUAL = 2, 0
 _MAX_OUTCOMES = 64

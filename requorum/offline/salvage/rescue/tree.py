@@ -11,10 +11,10 @@ from collections import Counter
 from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 
-from requorum.salvage.rescue.buckets import Root, find_loose_items, find_roots
-from requorum.salvage.rescue.pages import Leaf, Pages
-from requorum.salvage.rescue.records import END, SUB_BITS, Ranges, Record, find_records, prefix_of, unpack
-from requorum.salvage.rescue.result import Database
+from requorum.offline.salvage.rescue.buckets import Root, find_loose_items, find_roots
+from requorum.offline.salvage.rescue.pages import Leaf, Pages
+from requorum.offline.salvage.rescue.records import END, SUB_BITS, Ranges, Record, find_records, prefix_of, unpack
+from requorum.offline.salvage.rescue.result import Database
 
 _MAX_DEPTH = 12
 _FEW = 10

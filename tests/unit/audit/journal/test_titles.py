@@ -10,11 +10,11 @@ import pytest
 from requorum.audit.journal.titles import FORCED_START, START_ON_COPY, Titles
 from requorum.audit.report.html import render_page
 from requorum.audit.report.render import read_report
-from requorum.facts.marker import DatabaseBump
-from requorum.operations import etcd
-from requorum.platforms.patroni.changes import RemoveKeys
-from requorum.procedures.bump import operations as bump
-from requorum.procedures.bump.changes import Force
+from requorum.hosts.clients.patroni.changes import RemoveKeys
+from requorum.hosts.facts.marker import DatabaseBump
+from requorum.hosts.operations import etcd
+from requorum.hosts.procedures.bump import operations as bump
+from requorum.hosts.procedures.bump.changes import Force
 from tests.releases import PROJECT
 from tests.unit.builders import leaderless, stopped
 from tests.unit.diagnosis.test_manual_edits import DOCKER

@@ -17,9 +17,9 @@ from requorum.audit.report.account import account_of
 from requorum.audit.report.html import render_page
 from requorum.audit.report.render import read_report, render_missing, write_all
 from requorum.audit.report.summary import summarize
-from requorum.audit.text import visible
-from requorum.audit.times import duration
-from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, Loss, Unread
+from requorum.common.text import visible
+from requorum.common.times import duration
+from requorum.run.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, Loss, Unread
 from tests.unit.audit import journals, recoveries, sealed_runs
 from tests.unit.audit.report.test_render import RUNS, Page
 

@@ -18,8 +18,8 @@ from requorum.audit.report.overview import Fact, key_facts
 from requorum.audit.report.recovery import recovery_of
 from requorum.audit.report.render import read_report, write_all
 from requorum.audit.report.summary import summarize
-from requorum.audit.text import readable_sizes
-from requorum.engine import earlier_runs
+from requorum.common.text import readable_sizes
+from requorum.run import earlier_runs
 from tests.unit.audit.recoveries import (
     FIRST,
     HOSTS,

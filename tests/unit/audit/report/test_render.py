@@ -16,10 +16,10 @@ import pytest
 
 from requorum.audit.__main__ import main
 from requorum.audit.report.render import write_all
-from requorum.audit.text import DISPLAY_LIMIT, command_title, diff_path, excerpt, is_diff, shorten, visible
-from requorum.facts.host import commands
-from requorum.platforms.flannel import facts as flannel
-from requorum.platforms.openshift import facts as openshift
+from requorum.common.text import DISPLAY_LIMIT, command_title, diff_path, excerpt, is_diff, shorten, visible
+from requorum.hosts.clients.flannel import facts as flannel
+from requorum.hosts.clients.openshift import facts as openshift
+from requorum.hosts.facts.host import commands
 from tests.unit.audit.journals import (
     HOSTILE,
     OTHERS,

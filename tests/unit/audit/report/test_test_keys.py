@@ -12,14 +12,14 @@ from requorum.audit.journal.records import ProbeWritten, StepBegan, WaitBegan
 from requorum.audit.report.allure import write_results
 from requorum.audit.report.html import render_page
 from requorum.audit.report.model import WaitReport
-from requorum.audit.times import between
-from requorum.changes.executor import Executor
-from requorum.engine.base_run import BaseRun
-from requorum.engine.comparisons.hashes import SMALL_BYTES
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.facts.marker import DatabaseBump
-from requorum.procedures.bump.changes import StageBump
+from requorum.common.times import between
+from requorum.hosts.facts.marker import DatabaseBump
+from requorum.hosts.procedures.bump.changes import StageBump
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.survey.comparisons.hashes import SMALL_BYTES
 from requorum.remote import RemoteError, Result
+from requorum.run.base_run import BaseRun
+from requorum.run.executor import Executor
 from requorum.statefulset.fixture import StatefulSet
 from tests.unit.audit.journals import SURVIVOR, opening, phase, planned, step, step_id
 from tests.unit.builders import facts

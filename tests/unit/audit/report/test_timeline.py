@@ -15,8 +15,8 @@ from requorum.audit.report.model import Report
 from requorum.audit.report.outline import MEANINGS
 from requorum.audit.report.recovery import recovery_of
 from requorum.audit.report.timeline import Timeline, timeline_of
-from requorum.engine import earlier_runs
-from requorum.engine.survey.describe import member_state
+from requorum.hosts.survey.describe import member_state
+from requorum.run import earlier_runs
 from tests.unit.audit.recoveries import (
     FIRST,
     LEADER_LOST,

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.histories import are_contradictory, group_by_history, has_history, is_contained
-from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.fork import Fork, Writes
+from requorum.hosts.diagnosis.assessment.histories import are_contradictory, group_by_history, has_history, is_contained
+from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from tests.unit.builders import data, healthy, members, name, names, node, peer, recovery_marker, stopped
 
 SAMPLES = {80: (2, 7)}

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import (
     FIVE,
     THREE,

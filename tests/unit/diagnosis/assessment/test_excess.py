@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.excess import (
+from requorum.common.decisions import Decisions
+from requorum.etcd.storage.data_dir import unreadable
+from requorum.etcd.storage.wal.fork import Fork, Writes
+from requorum.hosts.diagnosis.assessment.excess import (
     ask_about_excess,
     find_excess,
     find_kept,
@@ -16,10 +18,8 @@ from requorum.diagnosis.assessment.excess import (
     has_more_writes,
     has_unusable_data,
 )
-from requorum.diagnosis.assessment.means import Shortfall
-from requorum.diagnosis.survivor import candidates
-from requorum.etcd.storage.data_dir import unreadable
-from requorum.etcd.storage.wal.fork import Fork, Writes
+from requorum.hosts.diagnosis.assessment.means import Shortfall
+from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import data, emptied, healthy, inventory, machine, name, names, stopped
 from tests.unit.diagnosis.choices import keeping

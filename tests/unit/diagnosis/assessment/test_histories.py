@@ -11,22 +11,22 @@ from pathlib import Path
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
-from requorum.diagnosis.assessment.means import HISTORIES
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import Surveyor
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import RepairWork
-from requorum.procedures.histories import HistoryRepair
-from requorum.procedures.registry import means_of
+from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
+from requorum.hosts.diagnosis.assessment.means import HISTORIES
+from requorum.hosts.diagnosis.unreachable import Survey
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.procedures.histories import HistoryRepair
+from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons.histories import HistoryComparison
+from requorum.hosts.survey.surveyor import Surveyor
 from tests.unit.builders import (
     data,
     healthy,

@@ -6,11 +6,17 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.histories import History
-from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Standing, assess_hosts, find_sound, note_interference
-from requorum.diagnosis.assessment.selection import Selection
-from requorum.diagnosis.survivor import candidates
 from requorum.etcd.storage.data_dir import Crash, unreadable
+from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.hosts.diagnosis.assessment.hosts import (
+    OTHER_HISTORY,
+    Standing,
+    assess_hosts,
+    find_sound,
+    note_interference,
+)
+from requorum.hosts.diagnosis.assessment.selection import Selection
+from requorum.hosts.diagnosis.assessment.survivor import candidates
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, members, stopped, survey
 from tests.unit.diagnosis.choices import decided, keeping
 

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.procedures.bump.rules import may_lose_writes, uses_kubernetes
+from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
-from requorum.procedures.bump.rules import may_lose_writes, uses_kubernetes
-from requorum.procedures.restore.rules import diagnose_restore
 from tests.unit.builders import (
     conf,
     data,

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.histories import History
-from requorum.diagnosis.assessment.origins import find_blank_voters, find_owner, is_founder
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, find_owner, is_founder
 from tests.unit.builders import data, emptied, inventory, member, members, name, node, peer, stopped
 from tests.unit.diagnosis.assessment.test_other_cluster import new, old
 

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.means import Means, Shortfall
-from requorum.diagnosis.hazards.deleted_data import processes_to_save
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, unreadable
-from requorum.facts.machine.activity import State
-from requorum.facts.machine.nearby_data import NearbyData
-from requorum.facts.state.v2_api import parse
+from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
+from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.machine.activity import State
+from requorum.hosts.facts.machine.nearby_data import NearbyData
+from requorum.hosts.facts.state.v2_api import parse
 from tests.unit.builders import (
     conf,
     data,

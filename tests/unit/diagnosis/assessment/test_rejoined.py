@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
+from requorum.hosts.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
 from tests.unit.builders import (
     CRASHED,
     FIVE,

@@ -8,19 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import CRASHES
-from requorum.diagnosis.assessment.means import REPLACE, Shortfall
-from requorum.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.run import Run
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
-from requorum.facts.host import Agreement, HostFacts
-from requorum.facts.marker import RepairWork
+from requorum.hosts.diagnosis.assessment.hosts import CRASHES
+from requorum.hosts.diagnosis.assessment.means import REPLACE, Shortfall
+from requorum.hosts.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import Agreement, HostFacts
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.procedures.replace import ReplaceMembers
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
-from requorum.procedures.registry import means_of
-from requorum.procedures.replace import ReplaceMembers
 from tests.unit.builders import (
     data,
     emptied,

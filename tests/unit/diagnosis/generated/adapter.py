@@ -11,19 +11,19 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.preflight.stopped import START, exit_key
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.run import Run
-from requorum.facts.marker import Marker
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.stopped import START, exit_key
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.procedures import decision, inspection
+from requorum.hosts.procedures.start.procedure import StartRepair
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.last_block import describe_failures
-from requorum.problems import Problem
-from requorum.procedures import decision, inspection
-from requorum.procedures.outlook import look_ahead
-from requorum.procedures.start.procedure import StartRepair
+from requorum.run.outlook import look_ahead
 from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
 from tests.unit.diagnosis.generated.model import World
 

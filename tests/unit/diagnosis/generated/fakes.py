@@ -15,14 +15,7 @@ from zlib import crc32
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.addresses import is_stalled, with_move
-from requorum.engine import locks
-from requorum.engine.comparisons import histories as compared_histories
-from requorum.engine.comparisons import members
-from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.survey import forks, histories, surveyor
-from requorum.engine.survey.surveyor import Surveyor
+from requorum.common.problems import Problem
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
@@ -36,24 +29,31 @@ from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal import log as wal
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.activity import Activity
-from requorum.facts.machine.running import FailedUrl, RunningEtcd
-from requorum.facts.marker import Marker
-from requorum.facts.network import ports
-from requorum.facts.network.peers import Outcome
-from requorum.facts.state import ending
-from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
+from requorum.hosts.clients.patroni import fixture as patroni
+from requorum.hosts.diagnosis.addresses import is_stalled, with_move
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.machine.activity import Activity
+from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.facts.network.peers import Outcome
+from requorum.hosts.facts.state import ending
+from requorum.hosts.facts.state.api import Api, Hash, Member, MemberList, Status
+from requorum.hosts.procedures.quota import facts as usage
+from requorum.hosts.procedures.quota import procedure as quota
+from requorum.hosts.procedures.restore.salvage.replayer import Replayer
+from requorum.hosts.procedures.start import trial
+from requorum.hosts.recovery import locks
+from requorum.hosts.survey import forks, histories, surveyor
+from requorum.hosts.survey.comparisons import histories as compared_histories
+from requorum.hosts.survey.comparisons import members
+from requorum.hosts.survey.comparisons.histories import HistoryComparison
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
-from requorum.platforms.patroni import fixture as patroni
-from requorum.problems import Problem
-from requorum.procedures.quota import facts as usage
-from requorum.procedures.quota import procedure as quota
-from requorum.procedures.restore.salvage.replayer import Replayer
-from requorum.procedures.restore.snapshots import search
-from requorum.procedures.start import trial
+from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import Remote
+from requorum.remote.probes import ports
 from requorum.remote.result import Result
+from requorum.run.snapshots import search
 from tests.unit import builders
 from tests.unit.diagnosis.generated import journals
 from tests.unit.diagnosis.generated.model import LOCALHOST, Disk, Entry, Host, Peer, World

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given
 
-from requorum.decisions import UNDECIDED
+from requorum.common.decisions import UNDECIDED
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
 from tests.unit.diagnosis.generated.model import USERS, World

@@ -13,10 +13,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.verdict import restart
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.data_dir import Crash, Trial
-from requorum.problems import Evidence, Problem
+from requorum.hosts.diagnosis.verdict import restart
 from tests.unit.diagnosis.generated import fakes, journals, test_properties
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of

@@ -17,9 +17,9 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from lab.drawn.messages import find_flaws
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.loss import Loss, Unread
-from requorum.problems import Evidence
+from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Evidence
+from requorum.run.loss import Loss, Unread
 from tests.unit.diagnosis.generated import fakes
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.loss import Unread
+from requorum.common.decisions import Decisions
+from requorum.run.loss import Unread
 from tests.unit.builders import name
 from tests.unit.diagnosis.generated import fakes, test_properties
 from tests.unit.diagnosis.generated.adapter import recover

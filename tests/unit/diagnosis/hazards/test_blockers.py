@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.config.model import Launch
 from requorum.etcd.storage.data_dir import DataDir, unreadable
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.process import Process
-from requorum.facts.marker import Marker
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.marker import Marker
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     DEAF,

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import OpenFile, Process
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import OpenFile, Process
 from tests.unit.builders import (
     THREE,
     conf,

@@ -6,10 +6,10 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.diagnosis.hazards.left_behind import find_data_left_behind
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.diagnosis.hazards.left_behind import find_data_left_behind
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from tests.unit.builders import conf, data, healthy, inventory, name, survey
 
 

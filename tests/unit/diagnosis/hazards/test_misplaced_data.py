@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.misplaced_data import chosen_copy
-from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
-from requorum.diagnosis.survivor import candidates
-from requorum.diagnosis.verdict.data_loss import with_missing_evidence
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.diagnosis.assessment.survivor import candidates
+from requorum.hosts.diagnosis.hazards.misplaced_data import chosen_copy
+from requorum.hosts.diagnosis.hazards.stale_copies import drop_stale_copies
+from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     STOPPED,

@@ -10,13 +10,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.addresses import without_foreign_response
-from requorum.diagnosis.hazards.other_process import is_other_etcd
-from requorum.diagnosis.preflight.start_failures import port_conflicts
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import OpenFile, Process
-from requorum.facts.network.ports import LISTENERS, Listener, parse_listeners
+from requorum.hosts.diagnosis.addresses import without_foreign_response
+from requorum.hosts.diagnosis.hazards.other_process import is_other_etcd
+from requorum.hosts.diagnosis.preflight.start_failures import port_conflicts
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import OpenFile, Process
+from requorum.remote.probes.ports import LISTENERS, Listener, parse_listeners
 from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
 from tests.unit.diagnosis.messages import codes, text
 from tests.unit.pods import container_unit

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.etcd.config.model import Launch
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import emptied, healthy, inventory, leaderless, process, survey
 
 

@@ -6,23 +6,23 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import operations
-from requorum.changes.membership import DisarmNoSpace
-from requorum.diagnosis.preflight.capacity import (
+from requorum.etcd.config.env_file import PATH
+from requorum.etcd.storage.backend import Alarm
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.hosts import operations
+from requorum.hosts.changes.membership import DisarmNoSpace
+from requorum.hosts.diagnosis.preflight.capacity import (
     check_capacity,
     check_quota,
     check_room_for_bump,
     check_room_for_snapshot,
     has_alarm,
 )
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.etcd.config.env_file import PATH
-from requorum.etcd.storage.backend import Alarm
-from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import Room
-from requorum.facts.machine.requirements import Disk, Provisions
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.requirements import Disk, Provisions
+from requorum.remote.probes.disk import Room
 from tests.unit.builders import (
     conf,
     data,

@@ -11,21 +11,17 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab import authority
-from requorum.diagnosis.preflight.certificate_expiry import check_client_certificates
-from requorum.diagnosis.preflight.certificates import (
-    CertificateOrder,
-    ca_hosts,
-    certificate_orders,
-)
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.facts.pki import ca
-from requorum.facts.pki.ca import Ca, CaKey
-from requorum.facts.pki.certificate_requests import CertificateRequests
-from requorum.facts.pki.kubeadm_pki import API_SERVER, HEALTHCHECK, KubeadmPki
-from requorum.procedures.certificates.fixture import Authority
-from requorum.procedures.certificates.rules import describe_missing_ca
+from requorum.hosts.diagnosis.preflight.certificate_expiry import check_client_certificates
+from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, ca_hosts, certificate_orders
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki import ca
+from requorum.hosts.facts.pki.ca import Ca, CaKey
+from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.facts.pki.kubeadm_pki import API_SERVER, HEALTHCHECK, KubeadmPki
+from requorum.hosts.procedures.certificates.fixture import Authority
+from requorum.hosts.procedures.certificates.rules import describe_missing_ca
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import (
     conf,
     emptied,

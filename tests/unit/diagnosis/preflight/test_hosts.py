@@ -8,7 +8,9 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from requorum.diagnosis.preflight.hosts import (
+from requorum.common.problems import Problem
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.preflight.hosts import (
     check_backup_not_shared,
     check_can_back_up,
     check_forceable,
@@ -19,11 +21,9 @@ from requorum.diagnosis.preflight.hosts import (
     force_flags,
     is_added,
 )
-from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.service import MANAGER
-from requorum.problems import Problem
+from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.service import MANAGER
 from tests.unit.builders import (
     STOPPED,
     conf,

@@ -11,22 +11,22 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum import operations
-from requorum.changes.data_dir import GiveDirectory
-from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
-from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
-from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
-from requorum.diagnosis.preflight.space import SEGMENT
-from requorum.facts import shell
-from requorum.facts.containers import manifest
-from requorum.facts.containers.pod import Pod
-from requorum.facts.host import HostFacts
-from requorum.facts.machine import requirements
-from requorum.facts.machine.disk import Room
-from requorum.facts.machine.requirements import Denied, Disk, Provisions
-from requorum.facts.pki.certificates import CertificateFile, Certificates
-from requorum.problems import Problem
-from requorum.procedures.restore.preflight import check_restore_tool
+from requorum.common.problems import Problem
+from requorum.hosts import operations
+from requorum.hosts.changes.data_dir import GiveDirectory
+from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
+from requorum.hosts.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
+from requorum.hosts.diagnosis.preflight.space import SEGMENT
+from requorum.hosts.facts import shell
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine import requirements
+from requorum.hosts.facts.machine.requirements import Denied, Disk, Provisions
+from requorum.hosts.facts.pki.certificates import CertificateFile, Certificates
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.procedures.restore.preflight import check_restore_tool
+from requorum.remote.probes.disk import Room
 from tests.unit.builders import emptied, healthy, leaderless, machine, stopped
 from tests.unit.made_certificates import certificate
 from tests.unit.pods import POD, container_unit, pod_unit

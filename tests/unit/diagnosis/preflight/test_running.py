@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem, would_restart_unchanged
 from requorum.etcd.storage.data_dir import Crash
-from requorum.facts.machine.process import OpenFile, Process
-from requorum.facts.machine.running import FailedUrl, RunningEtcd
-from requorum.facts.network.addresses import Move
-from requorum.facts.network.peers import Link, Outcome
-from requorum.facts.pki.certificates import Certificates
-from requorum.facts.state.service_log import parse_errors
+from requorum.hosts.diagnosis.preflight.running import check_process, unknown_cause_problem, would_restart_unchanged
+from requorum.hosts.facts.machine.process import OpenFile, Process
+from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
+from requorum.hosts.facts.network.addresses import Move
+from requorum.hosts.facts.network.peers import Link, Outcome
+from requorum.hosts.facts.pki.certificates import Certificates
+from requorum.hosts.facts.state.service_log import parse_errors
 from tests.unit import builders
 
 

@@ -7,11 +7,11 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from requorum.diagnosis.health import check_starts_at_boot
-from requorum.diagnosis.preflight.hosts import check_host
-from requorum.diagnosis.preflight.runtime import runtime_conflicts
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.facts.deployment.runtime import ASIDE, MANIFEST, RuntimeFacts
+from requorum.hosts.diagnosis.health import check_starts_at_boot
+from requorum.hosts.diagnosis.preflight.hosts import check_host
+from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, RuntimeFacts
 from tests.unit.builders import STOPPED, data, emptied, facts, inventory, machine, name, process, survey, unit
 
 

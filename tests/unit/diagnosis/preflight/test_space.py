@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.means import Means
-from requorum.diagnosis.preflight.hosts import check_backup_space
-from requorum.diagnosis.preflight.stopped import check_startable
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import Room
-from requorum.facts.machine.requirements import Disk, Provisions
-from requorum.facts.state.ending import Ending
-from requorum.procedures.backup.rules import check_host_space
+from requorum.hosts.diagnosis.assessment.means import Means
+from requorum.hosts.diagnosis.preflight.hosts import check_backup_space
+from requorum.hosts.diagnosis.preflight.stopped import check_startable
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.requirements import Disk, Provisions
+from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.procedures.backup.rules import check_host_space
+from requorum.remote.probes.disk import Room
 from tests.unit.builders import inventory, leaderless, names, stopped, survey
 
 MB = 1_000_000

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.preflight.links import check_links
-from requorum.diagnosis.preflight.start_failures import check_peer_urls, describe_unusable_data
-from requorum.diagnosis.preflight.stopped import exit_problem
 from requorum.etcd.storage.data_dir import Crash, Trial, unreadable
-from requorum.facts.network.addresses import Move
-from requorum.facts.network.peers import Outcome
-from requorum.facts.pki.certificates import Certificates
+from requorum.hosts.diagnosis.preflight.links import check_links
+from requorum.hosts.diagnosis.preflight.start_failures import check_peer_urls, describe_unusable_data
+from requorum.hosts.diagnosis.preflight.stopped import exit_problem
+from requorum.hosts.facts.network.addresses import Move
+from requorum.hosts.facts.network.peers import Outcome
+from requorum.hosts.facts.pki.certificates import Certificates
 from tests.unit.builders import conf, data, healthy, leaderless, name, names, peer, stopped
 from tests.unit.diagnosis.preflight.test_certificates import host, leaf
 from tests.unit.diagnosis.verdict.test_leaderless import running

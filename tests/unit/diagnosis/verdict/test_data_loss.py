@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum import operations
-from requorum.changes.files import RemoveFile
-from requorum.diagnosis.loss import NO_LOSS, SINCE_FORCED
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import FORCED_PATH, Marker
+from requorum.hosts import operations
+from requorum.hosts.changes.files import RemoveFile
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import FORCED_PATH, Marker
+from requorum.hosts.recovery.run import Run
+from requorum.run.loss import NO_LOSS, SINCE_FORCED
 from tests.unit.builders import (
     FIVE,
     THREE,

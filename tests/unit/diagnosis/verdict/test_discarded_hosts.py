@@ -6,18 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import BOOTSTRAPPED, OTHER_HISTORY
-from requorum.diagnosis.assessment.means import Means, Shortfall
-from requorum.diagnosis.hazards.misplaced_data import COPY_PREFIX
-from requorum.diagnosis.loss import Unread
-from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.machine.nearby_data import NearbyData
-from requorum.facts.state.v2_api import V2
+from requorum.hosts.diagnosis.assessment.hosts import BOOTSTRAPPED, OTHER_HISTORY
+from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
+from requorum.hosts.diagnosis.hazards.misplaced_data import COPY_PREFIX
+from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.machine.nearby_data import NearbyData
+from requorum.hosts.facts.state.v2_api import V2
 from requorum.inventory.decisions import with_decisions
+from requorum.run.loss import Unread
 from tests.unit.builders import (
     conf,
     data,

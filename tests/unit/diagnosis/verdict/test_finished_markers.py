@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.lineage import drop_finished_markers
-from requorum.engine.run import Run
+from requorum.common.problems import Problem
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker
-from requorum.operations.marker import marker_for
-from requorum.problems import Problem
-from requorum.procedures import inspection
-from requorum.procedures.abort.rules import plan_rollback
+from requorum.hosts.diagnosis.lineage import drop_finished_markers
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -67,8 +67,8 @@ def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tup
     )
     run.surveyor = OfflineSurveyor(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("requorum.engine.run.compare_members", lambda remotes, reached: {})
-        patch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
+        patch.setattr("requorum.hosts.recovery.run.compare_members", lambda remotes, reached: {})
+        patch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda remote, facts: ())
         inspection.examine(run)
     return run
 

@@ -6,18 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import operations
-from requorum.changes.restart import KillHung
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.stopped import exit_key
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.survey.leaderless import should_have_leader
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.activity import Activity, State
-from requorum.facts.machine.process import parse_open_files
-from requorum.facts.network.peers import Link, Outcome
+from requorum.common.decisions import Decisions
+from requorum.hosts import operations
+from requorum.hosts.changes.restart import KillHung
+from requorum.hosts.diagnosis.preflight.stopped import exit_key
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.activity import Activity, State
+from requorum.hosts.facts.machine.process import parse_open_files
+from requorum.hosts.facts.network.peers import Link, Outcome
+from requorum.hosts.procedures.start.procedure import StartRepair
+from requorum.hosts.survey.leaderless import should_have_leader
 from requorum.inventory.decisions import with_decisions
-from requorum.procedures.start.procedure import StartRepair
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
 from tests.unit.diagnosis.verdict.test_restart import codes, diagnosed, run_for, start_marker

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.means import REPLACE, Means
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.diagnosis.wording import salvage_command
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.machine.running import RunningEtcd
+from requorum.hosts.diagnosis.assessment.means import REPLACE, Means
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.wording import salvage_command
+from requorum.hosts.facts.machine.running import RunningEtcd
+from requorum.hosts.operations.marker import marker_for
 from requorum.inventory.decisions import with_decisions
-from requorum.operations.marker import marker_for
 from tests.unit.builders import (
     THREE,
     conf,

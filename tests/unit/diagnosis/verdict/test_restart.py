@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.preflight.start_failures import start_obstacles
-from requorum.diagnosis.preflight.stopped import EXITS, START
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker, RepairWork
-from requorum.facts.state.ending import Ending
-from requorum.procedures.registry import means_of, uncorrected
-from requorum.procedures.start.procedure import StartRepair
+from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
+from requorum.hosts.diagnosis.preflight.stopped import EXITS, START
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker, RepairWork
+from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.procedures.registry import means_of, uncorrected
+from requorum.hosts.procedures.start.procedure import StartRepair
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import (
     data,
     emptied,

@@ -7,16 +7,16 @@ from itertools import permutations
 
 import pytest
 
-from requorum import operations
-from requorum.changes.files import RemoveFile
-from requorum.diagnosis.lineage import find_stale_members
-from requorum.diagnosis.loss import SINCE_FORCED
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import PATH, Marker, line_of
-from requorum.facts.state.api import Member
+from requorum.hosts import operations
+from requorum.hosts.changes.files import RemoveFile
+from requorum.hosts.diagnosis.lineage import find_stale_members
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import PATH, Marker, line_of
+from requorum.hosts.facts.state.api import Member
+from requorum.run.loss import SINCE_FORCED
 from tests.unit.builders import (
     FIVE,
     THREE,

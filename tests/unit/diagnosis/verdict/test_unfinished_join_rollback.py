@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.lineage import is_rollback_obsolete
-from requorum.diagnosis.marker import make_marker
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.lineage import is_rollback_obsolete
+from requorum.hosts.diagnosis.marker import make_marker
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
 from tests.unit.builders import (
     data,
     emptied,

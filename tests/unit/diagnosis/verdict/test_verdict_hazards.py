@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Status
+from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Status
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     FIVE,

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.assessment.hosts import Assessment, Standing
-from requorum.diagnosis.lineage import host_of
-from requorum.diagnosis.loss import NO_LOSS
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.hosts.diagnosis.lineage import host_of
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.run.loss import NO_LOSS
 from tests.unit.builders import (
     STOPPED,
     conf,

@@ -8,13 +8,13 @@ from functools import partial
 
 import pytest
 
-from requorum.diagnosis.loss import Unread
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.state.api import Member
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
+from requorum.run.loss import Unread
 from tests.unit.builders import (
     FIVE,
     THREE,

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.backup import SaveSnapshot, SaveSnapshotAlongside
-from requorum.engine.backups import early_snapshot
-from requorum.engine.backups.early_snapshot import is_order_free, is_worthwhile
-from requorum.facts.machine.disk import Room
-from requorum.parsing.backup_names import SUMS
+from requorum.common.parsing.backup_names import SUMS
+from requorum.hosts.changes.backup import SaveSnapshot, SaveSnapshotAlongside
+from requorum.hosts.recovery.backups import early_snapshot
+from requorum.hosts.recovery.backups.early_snapshot import is_order_free, is_worthwhile
 from requorum.remote import RemoteError
+from requorum.remote.probes.disk import Room
 from tests.unit.builders import facts
 from tests.unit.local_shell import LocalShell, Said, stand_in
 

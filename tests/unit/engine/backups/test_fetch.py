@@ -17,11 +17,12 @@ from requorum.audit.integrity.seal import describe
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import BackupVerified, ChangeEnded, Noted, StepEnded
 from requorum.audit.report.builder import build_report
-from requorum.changes.backup import CopyTree
-from requorum.changes.executor import ChangeStoppedError, Executor, Model
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.backups import fetch as backup_fetch
-from requorum.engine.backups.fetch import (
+from requorum.hosts.changes.backup import CopyTree
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.operations.backup import Copy
+from requorum.hosts.plugin.fetching import finish_fetching
+from requorum.hosts.recovery.backups import fetch as backup_fetch
+from requorum.hosts.recovery.backups.fetch import (
     BackgroundFetch,
     check_fetch_space,
     check_fetched,
@@ -29,8 +30,7 @@ from requorum.engine.backups.fetch import (
     finish_fetches,
     temporary_space_notes,
 )
-from requorum.operations.backup import Copy
-from requorum.plugin.hosts.fetching import finish_fetching
+from requorum.run.executor import ChangeStoppedError, Executor, Model
 from tests.unit.builders import healthy, name
 from tests.unit.local_shell import LocalShell
 from tests.unit.remote.loopback_sshd import becomes_true

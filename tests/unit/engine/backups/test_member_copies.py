@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.engine.backups.member_copies import verified_revision
-from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.etcd.storage.backend import read_image
+from requorum.hosts.recovery.backups.member_copies import verified_revision
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import facts, machine
 from tests.unit.facts.samples import Sample

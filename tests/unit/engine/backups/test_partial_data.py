@@ -8,8 +8,8 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.changes.archive import find_fault
-from requorum.operations.backup import BackupPaths, back_up_data
+from requorum.hosts.changes.archive import find_fault
+from requorum.hosts.operations.backup import BackupPaths, back_up_data
 from tests.unit.builders import conf, facts, machine
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.local_shell import LocalShell

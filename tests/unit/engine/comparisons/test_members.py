@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from requorum.engine.comparisons.members import _Members, _Record
-from requorum.facts.host import Agreement
+from requorum.hosts.facts.host import Agreement
+from requorum.hosts.survey.comparisons.members import _Members, _Record
 
 Keys = dict[bytes, _Record]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from requorum.engine.comparisons.revision_hash import crc32c_before
 from requorum.etcd.storage.wal.segment import crc32c
+from requorum.hosts.survey.comparisons.revision_hash import crc32c_before
 
 
 def test_it_undoes_crc32c() -> None:

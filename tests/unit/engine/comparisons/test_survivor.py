@@ -12,17 +12,17 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import StoreMeasured
-from requorum.backups.key_store import KeyValue
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.comparisons import survivor as verify_survivor
-from requorum.engine.comparisons.survivor import compare_with_backup
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.bump import parse_forced_copy
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker
-from requorum.operations.backup import BackupPaths
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.bump import parse_forced_copy
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons import survivor as verify_survivor
+from requorum.hosts.survey.comparisons.survivor import compare_with_backup
+from requorum.offline.backups.key_store import KeyValue
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import (
     data,

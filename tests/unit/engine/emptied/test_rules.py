@@ -7,19 +7,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.changes.guard import StartGuard
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.emptied import discovery, joiners
-from requorum.engine.emptied.facts import DataSearch
-from requorum.engine.survey.discovery import Hints
-from requorum.etcd.config.observed import Launcher
-from requorum.facts import cluster_addresses
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnknownSettings
-from requorum.facts.without_member import EmptiedHost
+from requorum.hosts.changes.guard import StartGuard
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts import cluster_addresses
+from requorum.hosts.facts.without_member import EmptiedHost
+from requorum.hosts.launchers.discovery import emptied as discovery
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.launchers.discovery.emptied_facts import DataSearch
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnknownSettings
+from requorum.hosts.launchers.facts.observed import Launcher
+from requorum.hosts.operations import without_member
+from requorum.hosts.procedures import emptied
+from requorum.hosts.recovery.joins import emptied as joiners
 from requorum.inventory.model import Launching
-from requorum.operations import without_member
 from requorum.plugin.steps.definition import ATTRIBUTE
-from requorum.procedures import emptied
 from runbook import test_emptied_hosts as steps
 from tests.unit.builders import inventory, leaderless, name, names, peer, survey
 

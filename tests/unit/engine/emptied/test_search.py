@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.emptied.facts import search_data
+from requorum.hosts.launchers.discovery.emptied_facts import search_data
 from tests.unit.local_shell import LocalShell, stand_in
 
 RECORDED = Path(__file__).parents[2] / "facts/recorded/3.5.16/m0"

@@ -9,12 +9,12 @@ from typing import cast
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.comparisons.hashes import COMPACTED, CompactedError
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.joins.join import Learner
-from requorum.engine.run import Run
-from requorum.facts.state.api import LIST_COMMAND, STATUS_COMMAND, Api, Hash, Status
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.state.api import LIST_COMMAND, STATUS_COMMAND, Api, Hash, Status
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.joins.join import Learner
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.comparisons.hashes import COMPACTED, CompactedError
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
@@ -200,7 +200,7 @@ def test_keys_decide_if_the_hashes_stay_incomparable(
         return Hash(1, keys[n])
 
     monkeypatch.setattr(EtcdMember, "hash_at", fake_hash)
-    monkeypatch.setattr("requorum.engine.fixtures.cluster.page_bounds", lambda *_: [])
+    monkeypatch.setattr("requorum.hosts.recovery.fixtures.cluster.page_bounds", lambda *_: [])
     fixture = cluster(Etcd(0), Etcd(1))
     if keys is None:
         with pytest.raises(CompactedError):

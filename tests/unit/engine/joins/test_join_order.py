@@ -8,9 +8,9 @@ from typing import cast
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.scheduling import ordering, runner
 from requorum.plugin.steps.definition import Step
 from tests.unit.builders import (

@@ -8,10 +8,10 @@ from typing import cast
 
 import pytest
 
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.facts.state.api import Member
-from requorum.procedures.histories import HistoryRepair
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.api import Member
+from requorum.hosts.procedures.histories import HistoryRepair
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import client, emptied, healthy, member, name
 
 

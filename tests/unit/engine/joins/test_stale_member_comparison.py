@@ -7,11 +7,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
-from requorum.backups.key_store import KeyValue
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.joins.stale_members import compare_stale_member
-from requorum.facts.host import HostFacts
-from requorum.facts.shell import PROBE
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.shell import PROBE
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.joins.stale_members import compare_stale_member
+from requorum.offline.backups.key_store import KeyValue
 from tests.unit.builders import conf, data, emptied, healthy, name, stopped
 from tests.unit.engine.fake_member import COMPACTED, DATABASE, KEYS, REVISION, FakeMember
 

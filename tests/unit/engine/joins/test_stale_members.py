@@ -11,19 +11,19 @@ from typing import cast
 
 import pytest
 
-from requorum.diagnosis.unreachable import likely_urls
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.joins import stale_members
-from requorum.engine.joins.stale_members import (
+from requorum.hosts.diagnosis.unreachable import likely_urls
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.joins import stale_members
+from requorum.hosts.recovery.joins.stale_members import (
     check_no_data_returned,
     check_none_returned,
     check_quorum_still_lost,
     check_unreachable_stopped,
     do_not_force_advice,
 )
-from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.remote import ConnectionLostError, Remote, RemoteError, UnreachableError
 from requorum.remote.dialler import Dialler
@@ -160,7 +160,7 @@ def test_a_host_that_closes_the_ssh_connection_is_back() -> None:
 def test_a_reprovisioned_host_does_not_count_as_back(monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression: it was reachable all along and declared lost, and no run got past this check."""
     monkeypatch.setattr(
-        "requorum.engine.joins.stale_members.connect", lambda *_, **__: SimpleNamespace(close=lambda: None)
+        "requorum.hosts.recovery.joins.stale_members.connect", lambda *_, **__: SimpleNamespace(close=lambda: None)
     )
     assert check_none_returned(cluster(closed(), read=ReprovisionedError)) == []
     monkeypatch.undo()
@@ -174,7 +174,7 @@ def test_a_host_that_accepted_a_login_and_vanished_counts_as_back(
 ) -> None:
     """It has its data, and is rebooting or has an unstable network."""
     monkeypatch.setattr(
-        "requorum.engine.joins.stale_members.connect", lambda *_, **__: SimpleNamespace(close=lambda: None)
+        "requorum.hosts.recovery.joins.stale_members.connect", lambda *_, **__: SimpleNamespace(close=lambda: None)
     )
     [problem] = check_none_returned(cluster(closed(), read=kind))
     assert f"{name(1)} is reachable over SSH." in problem.summary

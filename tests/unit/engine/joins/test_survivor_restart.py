@@ -8,17 +8,17 @@ from types import SimpleNamespace as Fake
 
 import pytest
 
-from requorum.changes.files import WriteFile
-from requorum.diagnosis.preflight.capacity import LARGE_BYTES
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.joins.join import is_restarted_later
-from requorum.engine.roles import Role, can_restart_last
-from requorum.engine.run import Run
 from requorum.etcd.config.unit_force import ENVIRONMENT
-from requorum.facts.deployment.runtime import RuntimeFacts
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.operations.etcd import force_new_cluster
+from requorum.hosts.changes.files import WriteFile
+from requorum.hosts.diagnosis.preflight.capacity import LARGE_BYTES
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.launchers.facts.runtime import RuntimeFacts
+from requorum.hosts.operations.etcd import force_new_cluster
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.joins.join import is_restarted_later
+from requorum.hosts.recovery.roles import Role, can_restart_last
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import (
     conf,
     emptied,

@@ -9,8 +9,8 @@ from typing import cast
 
 import pytest
 
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.joins.join import unhealthy_peers
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.joins.join import unhealthy_peers
 from tests.unit.builders import name, names
 from tests.unit.plugin.scheduling.test_serial_steps import RUNBOOK
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from requorum.engine.survey.observation import Started, observe
-from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.discovery import Discovered
+from requorum.hosts.launchers.discovery.observation import Started, observe
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
 from tests.unit.local_shell import LocalShell
 
 

@@ -14,18 +14,18 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.joins import join
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.auth_store import AuthStore, User
-from requorum.facts.pki.ca import public_pem
-from requorum.facts.state import login
-from requorum.facts.state.api import STATUS_COMMAND
-from requorum.facts.state.v2_api import V2
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.pki.ca import public_pem
+from requorum.hosts.facts.state import login
+from requorum.hosts.facts.state.api import STATUS_COMMAND
+from requorum.hosts.facts.state.v2_api import V2
+from requorum.hosts.procedures.v2.fixture import V2Store
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.joins import join
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
 from requorum.inventory import EtcdAuth
-from requorum.procedures.v2.fixture import V2Store
 from requorum.remote import RemoteError
 from requorum.remote.credentials import Secret
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, machine, name, survey

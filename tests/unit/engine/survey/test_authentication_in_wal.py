@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.survey.authentication import LoginCheck
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.survey.authentication import LoginCheck
 from tests.fuzz import seeds
 from tests.tail import tail_host
 from tests.unit.builders import conf, stopped

@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from requorum.engine.survey.surveyor import ClientHostSurveyor
-from requorum.facts.client_host import COMMAND, ClientHostFacts, ClientMachine, parse
-from requorum.facts.host import UnreachableHost
-from requorum.platforms.registry import platforms_for
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.facts.client_host import COMMAND, ClientHostFacts, ClientMachine, parse
+from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.survey.surveyor import ClientHostSurveyor
 from requorum.remote import Output, RemoteError, UnexpectedOutputError, UnreachableError
 from tests.unit.diagnosis.test_client_hosts import M0, NODE, apart
 

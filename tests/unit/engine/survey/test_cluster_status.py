@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
 from requorum.plugin.fleet.entries import Entry, Findings
 from requorum.plugin.fleet.output import summary
+from requorum.run.cluster_status import ClusterStatus, cluster_status
 from tests.unit.builders import conf, healthy, inventory, members, stopped, survey
 from tests.unit.made_certificates import CA, NOW, certificate, files
 

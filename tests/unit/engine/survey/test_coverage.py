@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.engine.survey.coverage import UNREACHABLE, describe_left_out, missing_quorum, unreadable_hosts
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.coverage import UNREACHABLE, describe_left_out, missing_quorum, unreadable_hosts
 from requorum.plugin import ALWAYS, ANSWERS, LOST
 from tests.unit.builders import emptied, healthy, inventory, name, stopped
 

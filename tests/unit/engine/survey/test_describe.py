@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.engine.survey.describe import describe_host
-from requorum.facts.deployment.runtime import PARKED
-from requorum.facts.machine.service import Unit
+from requorum.hosts.launchers.facts.runtime import PARKED
+from requorum.hosts.launchers.facts.service import Unit
+from requorum.hosts.survey.describe import describe_host
 from tests.unit.builders import data, facts, members, node, peer, recovery_marker, stopped, unit
 from tests.unit.pods import container_unit, pod_unit
 

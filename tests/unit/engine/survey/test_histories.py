@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from requorum.engine.survey.histories import read_histories
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.histories import read_histories
 from tests.unit.builders import data, emptied, healthy, members, name, stopped
 from tests.unit.diagnosis.assessment.test_kubeadm_nodes import kubeadm
 
@@ -35,9 +35,9 @@ def read_hosts(segment: str, *hosts: HostFacts) -> list[str]:
 
 @pytest.fixture(autouse=True)
 def _one_history(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("requorum.engine.survey.histories.have_common_record", lambda *_: True)
-    monkeypatch.setattr("requorum.engine.survey.forks.read_forks", lambda *_: {})
-    monkeypatch.setattr("requorum.engine.survey.histories.find_keyless", lambda *_: None)
+    monkeypatch.setattr("requorum.hosts.survey.histories.have_common_record", lambda *_: True)
+    monkeypatch.setattr("requorum.hosts.survey.forks.read_forks", lambda *_: {})
+    monkeypatch.setattr("requorum.hosts.survey.histories.find_keyless", lambda *_: None)
 
 
 def test_nothing_is_read_without_a_doubt() -> None:
@@ -69,7 +69,7 @@ def test_a_kubeadm_member_is_read_without_its_changing_database(monkeypatch: pyt
     def read_wal(remote: object, wal: str, snap: str, db: Db, version: str) -> DataDir:
         return replace(data(0, samples={1: (1, 1)}), db=db)
 
-    monkeypatch.setattr("requorum.engine.survey.histories.read_data", read_wal)
+    monkeypatch.setattr("requorum.hosts.survey.histories.read_data", read_wal)
     hosts = [kubeadm(facts) for facts in (healthy(0), emptied(1), healthy(2))]
     remotes: Any = {f.name: SimpleNamespace(run=lambda *_, **__: SimpleNamespace(stdout=FIRST)) for f in hosts}
     found = read_histories(remotes, {f.name: f for f in hosts}, lambda _: pytest.fail("its database was read"))[name(0)]

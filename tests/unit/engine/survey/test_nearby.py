@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.nearby import read_nearby_data
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.log import Entry
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.nearby import read_nearby_data
 from tests.unit.builders import conf, emptied, healthy, machine, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries
 from tests.unit.facts.samples import Sample

@@ -7,13 +7,13 @@ import os
 
 import pytest
 
-from requorum.engine.survey.observation_sources import Sources
 from requorum.etcd.config.command import build_command
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import Port
-from requorum.etcd.config.observed import parse_record
-from requorum.facts.containers.docker import Container
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.discovery.observation_sources import Sources
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.observed import parse_record
 from requorum.remote.recording import recorded_output
 from tests.unit.engine.survey.observing import FakeRemote, as_flags, look
 

@@ -9,9 +9,9 @@ from typing import cast
 
 import pytest
 
-from requorum.engine.survey.surveyor import Surveyor
-from requorum.facts.containers import pod
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.containers import pod
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import Remote
 from tests.unit.builders import emptied, machine, name
 from tests.unit.local_shell import LocalShell, stand_in

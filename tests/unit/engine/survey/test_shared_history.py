@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.histories import find_unrelated
 from requorum.etcd.storage.backend import read_image
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.histories import find_unrelated
 from tests.unit.builders import conf, data, facts, name
 from tests.unit.facts.samples import Sample
 from tests.unit.local_shell import LocalShell

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.member_data import read_data
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.wal.segment import crc32c
+from requorum.hosts.survey.member_data import read_data
 from tests.unit.etcd.wal_writer import Writer, field, number, snap_file
 from tests.unit.facts.samples import Sample
 from tests.unit.local_shell import LocalShell

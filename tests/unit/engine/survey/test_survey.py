@@ -11,14 +11,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.changes.files import WriteFile
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.survey.surveyor import Surveyor, foreign_urls
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.host import FactName, HostFacts, UnreachableHost
-from requorum.facts.without_member import HostWithoutMember
+from requorum.hosts.changes.files import WriteFile
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import FactName, HostFacts, UnreachableHost
+from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.survey.surveyor import Surveyor, foreign_urls
 from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError, UnexpectedOutputError
 from requorum.remote.result import as_text
 from tests.unit.builders import (
@@ -201,7 +201,7 @@ class CutShort:
 
 def test_machine_facts_that_time_out_are_read_again_and_never_used(monkeypatch: pytest.MonkeyPatch) -> None:
     """Their last lines say whether a recovery has saved a WAL segment, and would parse as "no" if they were missing."""
-    monkeypatch.setattr("requorum.facts.machine.system.parse", lambda text, known: machine(0, hostname=text))
+    monkeypatch.setattr("requorum.hosts.facts.machine.system.parse", lambda text, known: machine(0, hostname=text))
     assert Surveyor({name(0): CutShort(1)}, "/backup").again(facts(0), "machine").machine.hostname == "whole"
     with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
         Surveyor({name(0): CutShort(2)}, "/backup").again(facts(0), "machine")

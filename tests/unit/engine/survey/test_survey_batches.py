@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage import raft_snapshot
-from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
-from requorum.facts.network import peers
-from requorum.facts.state import ending, service_log
-from requorum.platforms.flannel.platform import FlannelPlatform
-from requorum.platforms.openshift.platform import OpenShiftPlatform
+from requorum.hosts.clients.flannel.platform import FlannelPlatform
+from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
+from requorum.hosts.facts.host import STATIC_FACTS, FactName, HostFacts, commands
+from requorum.hosts.facts.network import peers
+from requorum.hosts.facts.state import ending, service_log
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import Output, UnexpectedOutputError
 from requorum.remote.answers import NOT_UNDERSTOOD
 from tests.unit.builders import name

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey import wal_cache
-from requorum.engine.survey.member_data import read_data
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.replay import Replay
-from requorum.facts.state.wal_files import FIRST as STEP
-from requorum.facts.state.wal_files import NO_STAMP, SETTLED_SECONDS
+from requorum.hosts.facts.state.wal_files import FIRST as STEP
+from requorum.hosts.facts.state.wal_files import NO_STAMP, SETTLED_SECONDS
+from requorum.hosts.survey import wal_cache
+from requorum.hosts.survey.member_data import read_data
 from tests.unit.etcd.request_writer import put
 from tests.unit.etcd.wal_writer import FIRST, Writer
 from tests.unit.facts.samples import Sample

@@ -9,13 +9,13 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.config.compose.project import Created, Project
-from requorum.facts.containers import docker as containers
-from requorum.facts.containers.docker import FORCE, FORCE_LABEL, LABEL
-from requorum.facts.deployment import compose_settings, discovery
-from requorum.facts.deployment import resolve as deployment
-from requorum.facts.deployment.compose_settings import like_peers
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.containers import docker as containers
+from requorum.hosts.launchers.containers.docker import FORCE, FORCE_LABEL, LABEL
+from requorum.hosts.launchers.facts import compose_settings, discovery
+from requorum.hosts.launchers.facts import resolve as deployment
+from requorum.hosts.launchers.facts.compose_settings import like_peers
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from tests.unit.facts.deployment.test_compose_settings import reported
 
 PROJECT = Project("db", "etcd1", "/srv/db", ("/srv/db/compose.yaml",))

@@ -8,20 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.backup import CopyConfiguration
-from requorum.changes.base import Change
-from requorum.changes.files import RestoreFile
-from requorum.changes.settings import EditSettings
 from requorum.etcd.config.manifest import with_force
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment import preamble
-from requorum.facts.deployment.runtime import KUBELET, LOG, TOOL, RuntimeFacts
-from requorum.facts.machine import service
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.machine.service import Unit
-from requorum.facts.state import service_log
-from requorum.runtimes.registry import parse_unit
-from requorum.runtimes.static_pod.kubelet import set_force
+from requorum.hosts.changes.backup import CopyConfiguration
+from requorum.hosts.changes.base import Change
+from requorum.hosts.changes.files import RestoreFile
+from requorum.hosts.changes.settings import EditSettings
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.state import service_log
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts import preamble, service
+from requorum.hosts.launchers.facts.runtime import KUBELET, LOG, TOOL, RuntimeFacts
+from requorum.hosts.launchers.facts.service import Unit
+from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.launchers.runtimes.static_pod.kubelet import set_force
 from tests.unit import builders as b
 from tests.unit.builders import with_advisor
 from tests.unit.etcd.units import unit

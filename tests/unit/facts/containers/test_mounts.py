@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.hazards.deleted_data import check_data_directory, process_with_detached_files
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.config.model import Launch, variable_of
-from requorum.facts.containers.manifest import ManifestError
-from requorum.facts.containers.mounts import remapped_directories
-from requorum.facts.deployment.runtime import MANIFEST
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import OpenFile
-from requorum.runtimes.registry import parse_unit
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, process_with_detached_files
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import OpenFile
+from requorum.hosts.launchers.containers.manifest import ManifestError
+from requorum.hosts.launchers.containers.mounts import remapped_directories
+from requorum.hosts.launchers.facts.runtime import MANIFEST
+from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.survey.surveyor import Surveyor
 from tests.unit.builders import (
     conf,
     data,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from requorum.facts.machine.system import _VERSIONS
+from requorum.hosts.facts.machine.system import _VERSIONS
 from tests.unit.local_shell import LocalShell, stand_in
 
 

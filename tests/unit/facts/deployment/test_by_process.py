@@ -8,16 +8,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.engine.survey.discovery import discover
-from requorum.etcd.config.observed import RECORD
 from requorum.etcd.config.start_journal import find_last_start
-from requorum.facts.deployment.companions import find_for_definition
-from requorum.facts.deployment.discovery_errors import DiscoveryError
-from requorum.facts.deployment.supervisord import _quote_for_shell
-from requorum.facts.without_member import HostWithoutMember
+from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.launchers.discovery.discover import discover
+from requorum.hosts.launchers.facts.companions import find_for_definition
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.observed import RECORD
+from requorum.hosts.launchers.facts.supervisord import _quote_for_shell
+from requorum.hosts.procedures.companions import describe_companions
+from requorum.hosts.procedures.consequences import NOT_BINDING
 from requorum.inventory.model import Launching
-from requorum.procedures.companions import describe_companions
-from requorum.procedures.consequences import NOT_BINDING
 from tests.unit.etcd.units import unit
 from tests.unit.facts.deployment.test_discovery import SYSTEM
 from tests.unit.facts.deployment.test_launchers import SETTINGS, SUPERVISOR

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.etcd.config.compose.project import Created, Project
-from requorum.facts.containers.docker import Container
-from requorum.facts.deployment.compose_members import check_single_member
-from requorum.facts.deployment.config_files import Files
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.facts.compose_members import check_single_member
+from requorum.hosts.launchers.facts.config_files import Files
 from tests.unit.facts.deployment.test_foreign import service
 
 

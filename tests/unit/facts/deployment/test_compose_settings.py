@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from requorum.diagnosis.wording import etcdctl
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Created, Project
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Port
-from requorum.facts.deployment import compose_settings, config_files, preamble
-from requorum.facts.deployment.config_files import Files
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.hosts.diagnosis.wording import etcdctl
+from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
+from requorum.hosts.launchers.facts.config_files import Files
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.remote.recording import recorded_output
 
 PROJECT = Project("kv", "etcd", "/kv", ("/kv/compose.yaml",))

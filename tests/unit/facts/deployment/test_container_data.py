@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config.compose.project import Created
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from tests.unit.facts.deployment.test_compose_settings import COMMAND, container, read, reported
 
 FAKE_DOCKER = """docker() {

@@ -8,13 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.env_file import EnvFile
-from requorum.facts.deployment import config_files, discovery, preamble
-from requorum.facts.deployment.discovery_errors import DiscoveryError
-from requorum.facts.deployment.resolve import Deployment, interpret
-from requorum.facts.deployment.runtime import MANIFEST, TOOL
-from requorum.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.discovery.discover import discover
+from requorum.hosts.launchers.facts import config_files, discovery, preamble
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.resolve import Deployment, interpret
+from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOL
 from requorum.remote import RemoteError
 from requorum.remote.recording import recorded_output
 from tests.unit.etcd.units import CONF, DEBIAN, DEFAULT, ENV, LAYOUTS, OWN, VENDOR, flags, parsed, unit, variables

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from requorum.cli.init.draft import DraftHost
+from requorum.cli.init.from_host import draft_from_host
 from requorum.etcd.config.compose.project import Created
-from requorum.facts.deployment.foreign import check_command
-from requorum.facts.deployment.offline import find_data_dir
-from requorum.init.draft import DraftHost
-from requorum.init.errors import MemberListError
-from requorum.init.from_host import draft_from_host
+from requorum.hosts.launchers.facts.foreign import check_command
+from requorum.hosts.launchers.facts.offline import find_data_dir
 from requorum.inventory import Ssh
+from requorum.inventory.init_errors import MemberListError
 from tests.unit.etcd.units import DEBIAN, DEFAULT, OWN, VENDOR, flags, unit
 from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.containers.docker import DOCKER
-from requorum.facts.deployment import preamble
-from requorum.facts.deployment.runtime import CONTAINER, ETCD, FIND, NODE_UNITS, SERVICE, TOOLS
-from requorum.facts.machine import system as machine
-from requorum.facts.shell import CTL
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.containers.docker import DOCKER
+from requorum.hosts.launchers.facts import preamble
+from requorum.hosts.launchers.facts.runtime import CONTAINER, ETCD, FIND, NODE_UNITS, SERVICE, TOOLS
 from tests.unit.etcd.test_quadlet import quadlet
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in

@@ -9,15 +9,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.engine.survey.describe import describe_commands
-from requorum.engine.survey.discovery import discover
-from requorum.engine.survey.launchers import Clues, recognize
 from requorum.etcd.config.model import URL_SETTINGS
-from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource, launcher_of
-from requorum.facts.containers.docker import Container
-from requorum.facts.deployment import discovery
-from requorum.facts.deployment.container_data import data_in_plain_container
-from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.discovery.discover import discover
+from requorum.hosts.launchers.discovery.launchers import Clues, recognize
+from requorum.hosts.launchers.facts import discovery
+from requorum.hosts.launchers.facts.container_data import data_in_plain_container
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource, launcher_of
+from requorum.hosts.survey.describe import describe_commands
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError
 from tests.unit.etcd.units import CONF, OWN, flags, unit, variables

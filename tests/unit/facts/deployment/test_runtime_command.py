@@ -14,14 +14,14 @@ from lab import pods
 from lab.spec import Host
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
-from requorum.facts import marker
-from requorum.facts.containers import manifest
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.pod import Pod
-from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED, PODS
-from requorum.facts.machine import service
-from requorum.facts.machine.service import FENCE, MANAGER, Unit
-from requorum.runtimes.registry import parse_unit
+from requorum.hosts.facts import marker
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.launchers.facts import service
+from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
+from requorum.hosts.launchers.facts.service import FENCE, MANAGER, Unit
+from requorum.hosts.launchers.runtimes.registry import parse_unit
 
 TEXT = pods.etcd_manifest(Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0"))
 CONTAINER = "/etc/systemd/system/etcd_container.service"

@@ -13,13 +13,13 @@ from lab.spec import Host
 from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES
-from requorum.facts.containers import manifest
-from requorum.facts.containers import pod as pod_facts
-from requorum.facts.containers.manifest import ManifestError
-from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
-from requorum.facts.machine import service
-from requorum.facts.state import service_log
-from requorum.runtimes.registry import parse_unit
+from requorum.hosts.facts.state import service_log
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers import pod as pod_facts
+from requorum.hosts.launchers.containers.manifest import ManifestError
+from requorum.hosts.launchers.facts import service
+from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
+from requorum.hosts.launchers.runtimes.registry import parse_unit
 from tests.unit.builders import facts, parse_conf
 
 HOSTS = [Host(n, f"master-{n}.example.com", f"master-{n}", f"10.0.0.{10 + n}", f"m{n}") for n in (0, 1)]

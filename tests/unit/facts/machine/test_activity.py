@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.machine import activity
-from requorum.facts.machine.activity import State
-from requorum.facts.machine.process import Process
-from requorum.facts.network import peers
-from requorum.facts.network.peers import Outcome
+from requorum.hosts.facts.machine import activity
+from requorum.hosts.facts.machine.activity import State
+from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.facts.network import peers
+from requorum.hosts.facts.network.peers import Outcome
 from tests.unit.builders import conf
 
 PROCESS = Process(1, 0, ("etcd",), {})

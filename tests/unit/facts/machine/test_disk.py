@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.machine import disk
+from requorum.remote.probes import disk
 
 
 @pytest.mark.parametrize(

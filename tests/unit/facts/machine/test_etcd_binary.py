@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import sandbox
-from requorum.facts.deployment.runtime import (
+from requorum.hosts.changes import sandbox
+from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.facts.runtime import (
     ASIDE,
     ETCD,
     FIND,
@@ -21,8 +23,6 @@ from requorum.facts.deployment.runtime import (
     TOOLS,
     TOOLS_IMAGE,
 )
-from requorum.facts.machine import system as machine
-from requorum.facts.machine.process import IS_RUNNING
 
 CONTAINER = "/etc/systemd/system/etcd_container.service"
 UNIT = "/usr/bin/etcd"

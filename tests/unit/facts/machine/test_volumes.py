@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.bundle import shell_script
-from requorum.facts.machine.nearby_data import NEARBY
-from requorum.facts.restore import STAGING_PREFIX
+from requorum.common.bundle import shell_script
+from requorum.hosts.facts.machine.nearby_data import NEARBY
+from requorum.hosts.facts.restore import STAGING_PREFIX
 
 
 @pytest.mark.parametrize("inside", ["", "/default.etcd", "/my data/etcd"])
@@ -24,7 +24,7 @@ def test_only_the_data_that_no_etcd_uses_is_found(tmp_path: Path, inside: str) -
     (staged / "db").write_text("a recovery's copy")
     (tmp_path / "volumes/postgres/_data").mkdir(parents=True)
     fake_etcd = 'printf etcd-fake > /proc/$$/comm; exec 7< "$2/member/snap/db"'
-    script = f'{shell_script("facts/machine/volumes.sh")}{fake_etcd}; unused_volume_data "$1"'
+    script = f'{shell_script("hosts/facts/machine/volumes.sh")}{fake_etcd}; unused_volume_data "$1"'
     output = subprocess.check_output(["bash", "-c", script, "bash", data["own"], data["running"]], text=True)
     assert output == f"{data['old']}/member//"
 
@@ -39,7 +39,7 @@ def test_nearby_data_that_another_etcd_has_open_is_left_out(
 ) -> None:
     (tmp_path / "other/member/snap").mkdir(parents=True)
     (tmp_path / "other/member/snap/db").write_text("keys")
-    script = f"""{shell_script("facts/machine/volumes.sh")}{NEARBY}
+    script = f"""{shell_script("hosts/facts/machine/volumes.sh")}{NEARBY}
 is_own_etcd() {{ {is_own}; }}
 printf {program} > /proc/$$/comm; exec 7< "$1/other/member/snap/db"
 near_by "$1/own" "$1/own/member/wal" /backup"""

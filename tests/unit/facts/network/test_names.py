@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.membership import PromoteMember
-from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.lineage import host_of
+from requorum.cli.init.from_host import find_members
 from requorum.etcd.config.model import EtcdConfig, Launch, parse_hosts
-from requorum.facts.deployment import preamble
-from requorum.facts.network import ports
-from requorum.facts.network.addresses import parse_resolved, resolve_command
-from requorum.facts.shell import CTL
-from requorum.init.from_host import find_members
+from requorum.hosts.changes.membership import PromoteMember
+from requorum.hosts.diagnosis.endpoints import host_addresses
+from requorum.hosts.diagnosis.lineage import host_of
+from requorum.hosts.facts.network.addresses import parse_resolved, resolve_command
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.facts import preamble
+from requorum.remote.probes import ports
 from tests import needs
 from tests.unit import builders as b
 from tests.unit import kubeadm_manifest

@@ -13,9 +13,9 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum.etcd.config.env_file import PATH
-from requorum.facts.pki import certificate_requests, certificates
-from requorum.facts.pki.certificate_requests import CertificateRequests
-from requorum.facts.pki.certificates import RENAME_CA_SETTINGS
+from requorum.hosts.facts.pki import certificate_requests, certificates
+from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.facts.pki.certificates import RENAME_CA_SETTINGS
 from tests.unit.builders import conf, name, parse_conf
 from tests.unit.local_shell import LocalShell
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files

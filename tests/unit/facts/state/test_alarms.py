@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.state import api as members
+from requorum.hosts.facts.state import api as members
 
 RECORDED = Path(__file__).parents[1] / "recorded/hosts/3.3.25-nospace.json"
 

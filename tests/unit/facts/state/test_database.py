@@ -9,7 +9,7 @@ import pytest
 from requorum.etcd.storage.backend import read_db, read_image
 from requorum.etcd.storage.bolt_pages import newest_meta
 from requorum.etcd.storage.errors import ConcurrentWriteError
-from requorum.facts.state.database import read_database
+from requorum.remote.probes.database import read_database
 from tests.fuzz.mutations import PAGE
 from tests.fuzz.seeds import make_database
 from tests.unit.local_shell import LocalShell

@@ -7,11 +7,11 @@ from datetime import datetime, timezone
 
 import pytest
 
-from requorum.diagnosis.ending import causes_of, describe_ending, describe_state, remedy_for
-from requorum.diagnosis.preflight.start_failures import check_ownership
-from requorum.facts.containers import manifest
-from requorum.facts.containers.pod import Pod
-from requorum.facts.state.ending import COMMAND, Ending, parse
+from requorum.hosts.diagnosis.ending import causes_of, describe_ending, describe_state, remedy_for
+from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
+from requorum.hosts.facts.state.ending import COMMAND, Ending, parse
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.pod import Pod
 from tests.unit.builders import CRASHED, machine, stopped, unit
 from tests.unit.local_shell import LocalShell, stand_in
 from tests.unit.pods import container_unit, pod_unit

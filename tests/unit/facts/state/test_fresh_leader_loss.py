@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.state.api import API_AND_HEALTH_COMMAND, parse_api
+from requorum.hosts.facts.state.api import API_AND_HEALTH_COMMAND, parse_api
 
 
 @pytest.mark.parametrize(("later_leader", "is_healthy"), [(0, False), (7, True)])

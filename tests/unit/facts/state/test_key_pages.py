@@ -2,7 +2,7 @@
 
 import subprocess
 
-from requorum.facts.state import key_pages
+from requorum.hosts.facts.state import key_pages
 
 
 def record(key, size):

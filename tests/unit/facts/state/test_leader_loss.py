@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.state import service_log
+from requorum.hosts.facts.state import service_log
 
 RECORDED = Path(__file__).parents[1] / "recorded" / "hosts"
 AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.wal_cache import Segment, WalCopy
-from requorum.facts.state.wal_files import FIRST, command
+from requorum.hosts.facts.state.wal_files import FIRST, command
+from requorum.hosts.survey.wal_cache import Segment, WalCopy
 from requorum.remote.transfer import received
 from tests.unit.local_shell import LocalShell, stand_in
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.platforms.ansible import edits as ansible_edits
-from requorum.platforms.ansible.facts import AnsibleFile, Original, parse_record
-from requorum.platforms.ansible.inventory import Inventory
+from requorum.hosts.clients.ansible import edits as ansible_edits
+from requorum.hosts.clients.ansible.facts import AnsibleFile, Original, parse_record
+from requorum.hosts.clients.ansible.inventory import Inventory
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
 from tests.unit.builders import emptied, healthy, inventory, member, members, name, names, survey, unreachable
 
 OURS = inventory()

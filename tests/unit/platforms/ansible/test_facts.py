@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError
-from requorum.platforms.ansible.changes import CopyLocalFile, EditLocalFile
-from requorum.platforms.ansible.facts import RECORD_NAME, Original, read
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.clients.ansible.changes import CopyLocalFile, EditLocalFile
+from requorum.hosts.clients.ansible.facts import RECORD_NAME, Original, read
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
 
 TEXT = b"# \xe9\n[etcd]\r\na ansible_ssh_pass=hush\nb\n"

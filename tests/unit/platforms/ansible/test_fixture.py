@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.changes import Change
-from requorum.changes.executor import ChangeStoppedError, Model
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.run import Run, new_run
-from requorum.platforms.ansible.facts import RECORD_NAME, Original, read
-from requorum.platforms.ansible.fixture import AnsibleGroup
-from requorum.platforms.registry import platforms_for
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.ansible.facts import RECORD_NAME, Original, read
+from requorum.hosts.clients.ansible.fixture import AnsibleGroup
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.recovery.run import Run, new_run
 from requorum.remote import UnexpectedOutputError
+from requorum.run.executor import ChangeStoppedError, Model
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey
 from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 

@@ -8,9 +8,9 @@ from pathlib import Path, PurePath
 
 import pytest
 
-from requorum.parsing.host_patterns import PatternError, expand, remaining
-from requorum.platforms.ansible.groups import MalformedError, NotEditableError
-from requorum.platforms.ansible.inventory import Inventory
+from requorum.common.parsing.host_patterns import PatternError, expand, remaining
+from requorum.hosts.clients.ansible.groups import MalformedError, NotEditableError
+from requorum.hosts.clients.ansible.inventory import Inventory
 from tests.ansible_core import Ansible, assert_left
 
 FULL_INI = """\

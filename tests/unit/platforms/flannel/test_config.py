@@ -11,8 +11,8 @@ import pytest
 
 from lab import flannel as lab_flannel
 from lab.spec import Spec, hosts_of
-from requorum.platforms.flannel import config
-from requorum.platforms.flannel.config import FlanneldConf, FlanneldConfError
+from requorum.hosts.clients.flannel import config
+from requorum.hosts.clients.flannel.config import FlanneldConf, FlanneldConfError
 
 GOLDEN = Path(__file__).parent / "configs"
 NAMES = sorted(path.name.partition(".")[0] for path in GOLDEN.glob("*.conf") if ".edited." not in path.name)

@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.files import RemoveFile
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.run import Run
-from requorum.facts.client_host import AnyFacts, with_clients
-from requorum.facts.deployment.runtime import Kind, RuntimeFacts
-from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
-from requorum.platforms.flannel import fixture
-from requorum.platforms.flannel.changes import RestartFlannel
-from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, PROCESS, SERVED, UNKNOWN, Flannel, Lease
-from requorum.platforms.flannel.platform import FlannelPlatform
+from requorum.hosts.changes.files import RemoveFile
+from requorum.hosts.clients.flannel import fixture
+from requorum.hosts.clients.flannel.changes import RestartFlannel
+from requorum.hosts.clients.flannel.facts import NO_API, NO_NETWORK, PROCESS, SERVED, UNKNOWN, Flannel, Lease
+from requorum.hosts.clients.flannel.platform import FlannelPlatform
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.client_host import AnyFacts, with_clients
+from requorum.hosts.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.launchers.facts.runtime import Kind, RuntimeFacts
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import (
     healthy,
     inventory,

@@ -10,22 +10,13 @@ from typing import Any
 
 import pytest
 
-from requorum.changes import Change
-from requorum.changes.files import EditFile, RemoveFile, WriteFile
-from requorum.diagnosis import endpoints
-from requorum.diagnosis.client_hosts import check_not_edited_externally
-from requorum.diagnosis.health import check_no_leftovers
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.run import Run
-from requorum.engine.survey.describe import describe_host
-from requorum.facts.client_host import with_clients
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.operations.marker import marker_for
-from requorum.platforms.flannel import config
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.flannel.changes import RestartFlannel
-from requorum.platforms.flannel.config import FlanneldConf
-from requorum.platforms.flannel.facts import (
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
+from requorum.hosts.clients.flannel import config
+from requorum.hosts.clients.flannel import facts as flannel_facts
+from requorum.hosts.clients.flannel.changes import RestartFlannel
+from requorum.hosts.clients.flannel.config import FlanneldConf
+from requorum.hosts.clients.flannel.facts import (
     LEASES,
     NO_API,
     NO_NETWORK,
@@ -36,14 +27,23 @@ from requorum.platforms.flannel.facts import (
     Flannel,
     Lease,
 )
-from requorum.platforms.flannel.operations import (
+from requorum.hosts.clients.flannel.operations import (
     remove_original,
     remove_saved_leases,
     restart,
     roll_back,
     set_endpoints,
 )
-from requorum.procedures.abort.rules import rollback_actions
+from requorum.hosts.diagnosis import endpoints
+from requorum.hosts.diagnosis.client_hosts import check_not_edited_externally
+from requorum.hosts.diagnosis.health import check_no_leftovers
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.abort.rules import rollback_actions
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.describe import describe_host
 from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 

@@ -8,7 +8,7 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum.platforms.kubernetes.facts import COMPONENTS
+from requorum.hosts.clients.kubernetes.facts import COMPONENTS
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
 LOOPBACK = "https://127.0.0.1:2379"

@@ -8,18 +8,18 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from requorum.changes import ChangeFailedError
-from requorum.platforms.kubernetes import facts
-from requorum.platforms.kubernetes.changes import (
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.clients.kubernetes import facts
+from requorum.hosts.clients.kubernetes.changes import (
     EditServers,
     ReleaseLeases,
     RestoreManifests,
     StartComponents,
     StopComponents,
 )
-from requorum.platforms.kubernetes.facts import API, COMPONENTS
-from requorum.platforms.openshift.facts import COMMAND as OPENSHIFT
-from requorum.platforms.openshift.platform import OpenShiftPlatform
+from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS
+from requorum.hosts.clients.openshift.facts import COMMAND as OPENSHIFT
+from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
 from requorum.remote.recording import recorded_output
 from tests.unit.local_shell import stand_in
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text

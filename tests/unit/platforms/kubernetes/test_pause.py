@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from requorum.platforms.kubernetes import pause
-from requorum.platforms.kubernetes.facts import COMPONENTS
+from requorum.hosts.clients.kubernetes import pause
+from requorum.hosts.clients.kubernetes.facts import COMPONENTS
 
 
 def test_the_kubelet_of_a_member_that_is_down_is_not_restarted(monkeypatch):

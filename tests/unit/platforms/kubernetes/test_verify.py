@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.platforms.kubernetes import manifest, objects, verify
-from requorum.platforms.kubernetes.facts import ControlPlaneHost
-from requorum.platforms.kubernetes.verify import Verifier
+from requorum.hosts.clients.kubernetes import manifest, objects, verify
+from requorum.hosts.clients.kubernetes.facts import ControlPlaneHost
+from requorum.hosts.clients.kubernetes.verify import Verifier
 from tests.unit.local_shell import stand_in
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 

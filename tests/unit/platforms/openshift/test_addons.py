@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.platforms.openshift.addons import ADDONS, AddonEndpoints, command, parse
+from requorum.hosts.clients.openshift.addons import ADDONS, AddonEndpoints, command, parse
 from tests.unit.local_shell import LocalShell, stand_in
 
 CATALOG, CALICO, NUAGE = ADDONS

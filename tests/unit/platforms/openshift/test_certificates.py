@@ -6,7 +6,7 @@ import subprocess
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
-from requorum.platforms.openshift import facts as openshift_facts
+from requorum.hosts.clients.openshift import facts as openshift_facts
 from tests.unit.made_certificates import certificate, encoded, public
 
 

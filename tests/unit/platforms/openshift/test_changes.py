@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from lab import pods
-from requorum.changes import ChangeFailedError
-from requorum.facts.deployment.runtime import PODS
-from requorum.platforms.openshift import api as master_api
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.platforms.openshift.changes import RestartMaster
-from requorum.platforms.openshift.fixture import MISSED, RENEW_SDN
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.clients.openshift import api as master_api
+from requorum.hosts.clients.openshift import facts as openshift_facts
+from requorum.hosts.clients.openshift.changes import RestartMaster
+from requorum.hosts.clients.openshift.fixture import MISSED, RENEW_SDN
+from requorum.hosts.launchers.facts.runtime import PODS
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
@@ -124,7 +124,7 @@ def test_restart_is_verified_before_it_stops_being_pending(
     host: SandboxShell, monkeypatch: pytest.MonkeyPatch, component: openshift_facts.Component
 ) -> None:
     """The time limit starts when master-restart returns, because stopping a container may take longer than the limit."""
-    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {component: 1})
+    monkeypatch.setattr("requorum.hosts.clients.openshift.changes._VERIFY_SECONDS", {component: 1})
     restart = (host.stands_in or Path()) / "master-restart"
     restart.write_text(restart.read_text().replace("echo 200", "sleep 2; echo 200"))
     note = mark_pending(host, component)
@@ -136,7 +136,7 @@ def test_restart_is_verified_before_it_stops_being_pending(
 
 def test_unchanged_process_fails_the_restart(host: SandboxShell, monkeypatch: pytest.MonkeyPatch) -> None:
     """master-restart exits with 0 even if it did nothing."""
-    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
+    monkeypatch.setattr("requorum.hosts.clients.openshift.changes._VERIFY_SECONDS", {"api": 1})
     assert host.stands_in is not None
     stand_in(host.stands_in, "master-restart", "echo 'Component api is already stopped' >&2; exit 0")
     note = mark_pending(host, "api")
@@ -153,8 +153,8 @@ def test_unchanged_process_fails_the_restart(host: SandboxShell, monkeypatch: py
 def test_timeout_matches_the_announced_wait(
     host: SandboxShell, monkeypatch: pytest.MonkeyPatch, component: openshift_facts.Component
 ) -> None:
-    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {component: 2})
-    monkeypatch.setattr("requorum.platforms.openshift.changes._RESTART_SECONDS", 1)
+    monkeypatch.setattr("requorum.hosts.clients.openshift.changes._VERIFY_SECONDS", {component: 2})
+    monkeypatch.setattr("requorum.hosts.clients.openshift.changes._RESTART_SECONDS", 1)
     stand_in(host.stands_in or Path(), "master-restart", "sleep 60")
     change, note, began = (
         replace(API, component=component, command=f"master-restart {component}"),
@@ -226,7 +226,7 @@ def test_ready_api_that_cannot_write_is_not_healthy(
     timeout = 'echo "Error from server: etcdserver: request timed out" >&2; exit 1;;'
     oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*"{word}"*) {timeout}', 1))
     note = mark_pending(host, "api")
-    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
+    monkeypatch.setattr("requorum.hosts.clients.openshift.changes._VERIFY_SECONDS", {"api": 1})
     with pytest.raises(ChangeFailedError, match="with quorum: Error from server: etcdserver: request timed out"):
         API.do(host)
     assert os.access(note, os.X_OK), "it is running with the edited file"
@@ -246,7 +246,7 @@ def test_api_that_writes_but_sends_no_watch_event_is_not_healthy(
     host: SandboxShell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, watch: str, missing: str, found: str
 ) -> None:
     """Reads come from etcd, but watches come from the cache. The failure gives the remedy and leaves no Service behind."""
-    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
+    monkeypatch.setattr("requorum.hosts.clients.openshift.changes._VERIFY_SECONDS", {"api": 1})
     oc, service = (host.stands_in or Path()) / "oc", tmp_path / "service"
     fake_watch = watch.replace("SERVICE", str(service))
     oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*watch=true*) {fake_watch};;', 1))

@@ -17,10 +17,10 @@ import pytest
 from lab import masters
 from lab.spec import Spec
 from lab.state import Record
-from requorum.parsing.urls import host_of
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.platforms.openshift.config import MasterConfig, MasterConfigError
+from requorum.common.parsing.urls import host_of
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift import facts as openshift_facts
+from requorum.hosts.clients.openshift.config import MasterConfig, MasterConfigError
 
 GOLDEN = Path(__file__).parent / "configs"
 NAMES = sorted(path.name.partition(".")[0] for path in GOLDEN.glob("*.yaml") if ".edited." not in path.name)

@@ -9,31 +9,31 @@ from typing import ClassVar
 
 import pytest
 
-from requorum.changes import Change
-from requorum.changes.base import ChangeSequence, ClientChange
-from requorum.changes.files import EditFile, RemoveFile, WriteFile
-from requorum.diagnosis import endpoints
-from requorum.diagnosis.client_hosts import check_not_edited_externally
-from requorum.diagnosis.health import check_no_leftovers
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.run import Run
-from requorum.facts.client_host import with_clients
-from requorum.facts.deployment.runtime import ASIDE
-from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.base import ChangeSequence, ClientChange
+from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
+from requorum.hosts.clients.endpoint_list import SaveOriginal
+from requorum.hosts.clients.openshift import api as master_api
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift import facts as openshift_facts
+from requorum.hosts.clients.openshift import fixture as live
+from requorum.hosts.clients.openshift import operations as openshift_operations
+from requorum.hosts.clients.openshift.changes import RestartMaster
+from requorum.hosts.clients.openshift.facts import Master, master_of
+from requorum.hosts.clients.openshift.operations import remove_original, roll_back, set_endpoints
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.diagnosis import endpoints
+from requorum.hosts.diagnosis.client_hosts import check_not_edited_externally
+from requorum.hosts.diagnosis.health import check_no_leftovers
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.launchers.facts.runtime import ASIDE
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.abort.rules import rollback_actions
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import HostGroup, Inventory, PlainHost
-from requorum.operations.marker import marker_for
-from requorum.platforms.endpoint_list import SaveOriginal
-from requorum.platforms.openshift import api as master_api
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.platforms.openshift import fixture as live
-from requorum.platforms.openshift import operations as openshift_operations
-from requorum.platforms.openshift.changes import RestartMaster
-from requorum.platforms.openshift.facts import Master, master_of
-from requorum.platforms.openshift.operations import remove_original, roll_back, set_endpoints
-from requorum.platforms.registry import platforms_for
-from requorum.procedures.abort.rules import rollback_actions
 from tests.unit.builders import (
     emptied,
     healthy,

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.run import Run
-from requorum.facts.client_host import with_clients
-from requorum.facts.host import HostFacts
+from requorum.hosts.clients.openshift import config
+from requorum.hosts.clients.openshift import facts as openshift_facts
+from requorum.hosts.clients.openshift import operations as openshift_operations
+from requorum.hosts.clients.openshift.changes import RestartMaster
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.clients.openshift.fixture import Masters
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import HostGroup, PlainHost
-from requorum.platforms.openshift import config
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.platforms.openshift import operations as openshift_operations
-from requorum.platforms.openshift.changes import RestartMaster
-from requorum.platforms.openshift.facts import Master
-from requorum.platforms.openshift.fixture import Masters
 from tests.unit.builders import healthy, inventory, name, survey
 from tests.unit.made_certificates import certificate, encoded
 

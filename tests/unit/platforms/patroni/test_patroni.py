@@ -13,20 +13,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.backups.key_store import KeyIndex
-from requorum.decisions import Decisions
-from requorum.diagnosis.survivor import candidates
-from requorum.engine.run import Run
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.requests import V2, Delete, Txn, read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.removal import committed_records, removal_requests
-from requorum.platforms.patroni import fixture as patroni
-from requorum.platforms.patroni.facts import NodeState, parse_states, search_command, states_command
-from requorum.platforms.patroni.rules import check_election, choose_kept_keys, describe_removal, list_tasks
-from requorum.procedures.consequences import membership_changes
+from requorum.hosts.clients.patroni import fixture as patroni
+from requorum.hosts.diagnosis.assessment.survivor import candidates
+from requorum.hosts.procedures.consequences import membership_changes
+from requorum.hosts.recovery.run import Run
+from requorum.offline.backups.key_store import KeyIndex
+from requorum.run.patroni.facts import NodeState, parse_states, search_command, states_command
+from requorum.run.patroni.rules import check_election, choose_kept_keys, describe_removal, list_tasks
 from tests.unit.builders import data, emptied, inventory, members, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer
 from tests.unit.procedures.bump.test_bump import decided

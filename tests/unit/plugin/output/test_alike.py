@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.common.problems import Problem
 from requorum.plugin.output.alike import merge_advice, merge_alike
-from requorum.problems import Problem
 
 
 @pytest.mark.parametrize(

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.platforms.flannel.fixture import FlannelHosts
-from requorum.platforms.openshift.addons import AddonEndpoints
-from requorum.platforms.openshift.fixture import Masters
+from requorum.hosts.clients.flannel.fixture import FlannelHosts
+from requorum.hosts.clients.openshift.addons import AddonEndpoints
+from requorum.hosts.clients.openshift.fixture import Masters
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.plugin.full_disks import _paths
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.plugin.outcome import outcome
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
-from requorum.plugin.steps.full_disks import _paths
 from requorum.remote import Output
 from tests.unit.builders import name, names
 from tests.unit.diagnosis.test_client_hosts import (

@@ -10,21 +10,21 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import VerdictGiven
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.run import Run
-from requorum.facts.client_host import with_clients
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Baseline
+from requorum.hosts.clients.ansible.facts import RECORD_NAME, Original, read
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Baseline
+from requorum.hosts.procedures import inspection
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import HostGroup, Inventory, PlainHost
-from requorum.platforms.ansible.facts import RECORD_NAME, Original, read
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.facts import Master
-from requorum.platforms.registry import platforms_for
 from requorum.plugin.output import confirm
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
-from requorum.procedures import inspection
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (
     THREE,

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum import invocation
+from requorum.common import invocation
+from requorum.common.request import Request
+from requorum.offline.salvage.advice import RECOVERY, PathAdvice
 from requorum.plugin.output.history import describe_history, history_fields
-from requorum.request import Request
-from requorum.salvage.advice import RECOVERY, PathAdvice
 from tests.unit.etcd.request_writer import deletion, framed, numbered, put
 from tests.unit.plugin.output.test_history_output import reach
 

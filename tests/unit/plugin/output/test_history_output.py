@@ -7,14 +7,15 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import cli, invocation
+from requorum import cli
+from requorum.common import invocation
+from requorum.common.request import Request
 from requorum.etcd.storage.timeline import Termination, read_timeline
 from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.offline.salvage.bases import Base
+from requorum.offline.salvage.findings import offer
+from requorum.offline.salvage.reach import Reach
 from requorum.plugin.output.history import describe_history
-from requorum.request import Request
-from requorum.salvage.bases import Base
-from requorum.salvage.findings import offer
-from requorum.salvage.reach import Reach
 from tests.unit.etcd.request_writer import deletion, entries, grant, put, revoke
 
 

@@ -11,15 +11,19 @@ from typing import Any
 
 import pytest
 
-from requorum import invocation
 from requorum.audit import plan_file
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.audit.plan_file import Basis, Plan, stable_text
-from requorum.diagnosis.restores import RestorePlan
-from requorum.engine.run import Run
+from requorum.common import invocation
+from requorum.common.request import Request
 from requorum.etcd.snapshot import Snapshot
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.restore.procedure import RestoreProcedure
+from requorum.hosts.procedures.restore.rules import diagnose_restore
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.plugin.outcome import outcome
 from requorum.plugin.output import confirm, terminal
@@ -28,10 +32,6 @@ from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.survey import describe_survey
 from requorum.plugin.plans.basis import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
-from requorum.procedures import inspection
-from requorum.procedures.restore.procedure import RestoreProcedure
-from requorum.procedures.restore.rules import diagnose_restore
-from requorum.request import Request
 from tests.unit.builders import THREE, emptied, healthy, inventory, members, name, survey, unreachable
 
 SNAPSHOT = Snapshot("/b/snapshot.db", 2_500_000, "ab" * 32, revision=7, key_count=1200)

@@ -7,22 +7,22 @@ from pathlib import Path
 
 import pytest
 
-from requorum import invocation
-from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.diagnosis.verdict.members import classify
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
+from requorum.common.request import Request
+from requorum.common.rescued import Rescued
 from requorum.etcd.snapshot import RESCUE, Replayed
 from requorum.etcd.storage.data_dir import unreadable
-from requorum.facts import marker
-from requorum.facts.host import HostFacts
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.members import classify
+from requorum.hosts.facts import marker
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.procedures.restore.rules import check_before_replay
+from requorum.hosts.procedures.restore.salvage.rules import describe_repeat, may_have_data_elsewhere, needs_salvage
 from requorum.inventory.decisions import with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
-from requorum.procedures.registry import Procedures
-from requorum.procedures.restore.rules import check_before_replay
-from requorum.procedures.restore.salvage.rules import describe_repeat, may_have_data_elsewhere, needs_salvage
-from requorum.request import Request
-from requorum.rescued import Rescued
 from tests.unit.builders import emptied, inventory, name, stopped, survey, unreachable
 from tests.unit.plugin.output.test_restore import EMPTIED, HEALTHY, restoring
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import PendingRead
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.plugin.hosts.survey import describe_wait, members_table
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.plugin.survey import describe_wait, members_table
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.surveyor import PendingRead
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (
     data,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.diagnosis.assessment.hosts import Assessment, Standing
-from requorum.diagnosis.verdict.diagnose import diagnose
-from requorum.engine.run import Run
+from requorum.hosts.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.alike import merge_alike
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.survey import describe_survey

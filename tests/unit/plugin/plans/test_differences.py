@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from requorum.audit.plan_file import Basis, PlannedChange
-from requorum.diagnosis.loss import JOIN_ROLLBACK_LOSS
 from requorum.plugin.plans.differences import at_start, in_changes, on_resume
+from requorum.run.loss import JOIN_ROLLBACK_LOSS
 
 ROLES = {"a": ["survivor", "member"], "b": ["member"], "c": ["fenced", "rejoins"], "d": ["stays out", "unreachable"]}
 PLANNED = Basis("degraded", "a", ["None."], ROLES, "c1", ["1 a", "2 b", "3 c"], ["3"], 0, ["after-1"], {"s.py": "1"})

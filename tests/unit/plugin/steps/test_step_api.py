@@ -13,14 +13,15 @@ import pytest
 
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.journal.records import WaitBegan
-from requorum.diagnosis.wording import LogAdvice
-from requorum.engine.run import Run
-from requorum.facts.state import ending
-from requorum.facts.state.service_log import ERRORS_COMMAND
-from requorum.plugin.steps import full_disks, waiting
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import LogAdvice
+from requorum.hosts.facts.state import ending
+from requorum.hosts.facts.state.service_log import ERRORS_COMMAND
+from requorum.hosts.plugin import full_disks
+from requorum.hosts.recovery.run import Run
+from requorum.plugin.steps import waiting
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
-from requorum.problems import Problem
 from requorum.remote import RemoteError
 from tests.unit.builders import inventory, leaderless, name, stopped, survey
 from tests.unit.local_shell import LocalShell, stand_in

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.rollback import RollbackPlan
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.log import ConfChange
-from requorum.facts.host import HostFacts
-from requorum.operations.marker import marker_for
-from requorum.procedures.abort.rules import plan_rollback
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.abort.rules import plan_rollback
 from tests.unit.builders import data, inventory, leaderless, members, name, node, recovery_marker, stopped, survey
 
 BEGUN = replace(recovery_marker(), members=member_lines(leaderless(0)))

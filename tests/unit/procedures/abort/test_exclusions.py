@@ -8,19 +8,19 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import operations
-from requorum.changes import Change
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.rollback import RollbackPlan
-from requorum.facts import marker as markers
-from requorum.facts.client_host import with_clients
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.operations.marker import marker_for
-from requorum.platforms.flannel import config as flanneld_conf
-from requorum.platforms.flannel.facts import Flannel
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift.facts import COMPONENTS, Master
-from requorum.procedures.abort.rules import plan_rollback
+from requorum.hosts import operations
+from requorum.hosts.changes import Change
+from requorum.hosts.clients.flannel import config as flanneld_conf
+from requorum.hosts.clients.flannel.facts import Flannel
+from requorum.hosts.clients.openshift import config as master_config
+from requorum.hosts.clients.openshift.facts import COMPONENTS, Master
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.facts import marker as markers
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.abort.rules import plan_rollback
 from tests.unit.builders import (
     healthy,
     inventory,

@@ -6,23 +6,23 @@ from dataclasses import replace
 
 import pytest
 
-from requorum import operations
-from requorum.changes.data_dir import MoveBack
-from requorum.changes.files import RemoveFile, RestoreFile
-from requorum.changes.service import ReloadUnits, RunEtcd
-from requorum.diagnosis.marker import member_lines
-from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.wal.log import ConfChange
-from requorum.facts import marker as markers
-from requorum.facts.deployment.container_engine import moved_tag
-from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED, PODS
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.service import FENCE, FORCE
-from requorum.facts.marker import Marker
-from requorum.operations.marker import marker_for
-from requorum.procedures.abort.rules import plan_rollback, rollback_actions
-from requorum.runtimes.container import Container
+from requorum.hosts import operations
+from requorum.hosts.changes.data_dir import MoveBack
+from requorum.hosts.changes.files import RemoveFile, RestoreFile
+from requorum.hosts.changes.service import ReloadUnits, RunEtcd
+from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.rollback import RollbackPlan, is_marker_lost
+from requorum.hosts.facts import marker as markers
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.launchers.facts.container_engine import moved_tag
+from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
+from requorum.hosts.launchers.facts.service import FENCE, FORCE
+from requorum.hosts.launchers.runtimes.container import Container
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.abort.rules import plan_rollback, rollback_actions
 from tests.unit.builders import (
     STARTING,
     STOPPED,

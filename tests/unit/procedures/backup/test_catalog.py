@@ -12,16 +12,16 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.backups.catalog import Pruned, prune
-from requorum.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
-from requorum.backups.stores.directory import DirectoryStore
-from requorum.diagnosis.restores import RestorePlan
-from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load
-from requorum.problems import Problem
-from requorum.procedures.backup.newest import inspect_newest_backup
-from requorum.procedures.restore.snapshots.search import suggest_snapshots
+from requorum.offline.backups.catalog import Pruned, prune
+from requorum.offline.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
+from requorum.offline.backups.stores.directory import DirectoryStore
+from requorum.run.backup.newest import inspect_newest_backup
+from requorum.run.snapshots.search import suggest_snapshots
 from tests.unit import builders
 from tests.unit.builders import emptied, healthy, survey
 from tests.unit.facts.samples import Sample

@@ -12,16 +12,25 @@ from typing import Any
 
 import pytest
 
-from requorum.backups.format import Backup, Landmarks, LastWrites, Manifest, PastBump, SavedFile, Write, list_backups
-from requorum.backups.landmarks import describe_key
-from requorum.backups.staging import Staging
 from requorum.etcd.identity import initial_cluster_id
 from requorum.etcd.snapshot import Replayed
-from requorum.facts.marker import Decided, Marker, Restore, RestoredMember
-from requorum.procedures.backup import hosts, procedure
-from requorum.procedures.backup.continuity import RecordedRestore, ServingCluster, check_continuity
-from requorum.procedures.backup.hosts import describe_cluster
+from requorum.hosts.facts.marker import Decided, Marker, Restore, RestoredMember
+from requorum.hosts.procedures.backup import hosts, procedure
+from requorum.hosts.procedures.backup.hosts import describe_cluster
+from requorum.offline.backups.format import (
+    Backup,
+    Landmarks,
+    LastWrites,
+    Manifest,
+    PastBump,
+    SavedFile,
+    Write,
+    list_backups,
+)
+from requorum.offline.backups.landmarks import describe_key
+from requorum.offline.backups.staging import Staging
 from requorum.remote import RemoteError
+from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from tests.unit.builders import healthy
 from tests.unit.procedures.backup.test_catalog import inventory, saved
 from tests.unit.procedures.quota.test_procedure import HEALTHY, Examine, codes

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups import catalog as store
-from requorum.backups.catalog import Pruned
-from requorum.backups.format import Backup, list_backups
-from requorum.backups.key_store import KeyValue
-from requorum.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
-from requorum.procedures.backup.lineage import find_bumps, find_predecessors, has_same_history
+from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
+from requorum.offline.backups import catalog as store
+from requorum.offline.backups.catalog import Pruned
+from requorum.offline.backups.format import Backup, list_backups
+from requorum.offline.backups.key_store import KeyValue
+from requorum.run.backup.lineage import find_bumps, find_predecessors, has_same_history
 from tests.unit.facts.samples import Sample
 from tests.unit.procedures.backup.test_catalog import saved
 

@@ -13,19 +13,19 @@ from types import SimpleNamespace
 import pytest
 
 from requorum import cli
-from requorum.backups.encryption import encrypted_blocks
-from requorum.backups.format import Backup, list_backups
-from requorum.backups.plain_copy import copy_from_backup
-from requorum.backups.stores.directory import DirectoryStore
-from requorum.engine.survey.surveyor import Surveyor
+from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.etcd.snapshot import Snapshot
-from requorum.facts.host import HostFacts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.operations import backup as operations
+from requorum.hosts.procedures.backup import hosts as backup_hosts
+from requorum.hosts.procedures.backup.hosts import holder_script
+from requorum.hosts.procedures.backup.verification import check_can_spare_member, check_room
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Backup as BackupSettings
-from requorum.operations import backup as operations
-from requorum.parsing.backup_names import WORKSPACE_PREFIX
-from requorum.procedures.backup import hosts as backup_hosts
-from requorum.procedures.backup.hosts import holder_script
-from requorum.procedures.backup.verification import check_can_spare_member, check_room
+from requorum.offline.backups.encryption import encrypted_blocks
+from requorum.offline.backups.format import Backup, list_backups
+from requorum.offline.backups.plain_copy import copy_from_backup
+from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.remote import UnreachableError
 from requorum.remote.lock import HostLock
 from tests.encrypted_backups import new_key

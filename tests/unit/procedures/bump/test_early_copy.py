@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.patroni import PatroniPlan
-from requorum.facts.bump import has_bump_copy
-from requorum.procedures.bump import early_copy
-from requorum.procedures.restore.changes import DiscardRestored
+from requorum.hosts.facts.bump import has_bump_copy
+from requorum.hosts.procedures.bump import early_copy
+from requorum.hosts.procedures.restore.changes import DiscardRestored
+from requorum.run.patroni.plan import PatroniPlan
 from tests.unit.builders import emptied, inventory, recovery_marker, stopped
 from tests.unit.local_shell import LocalShell
 from tests.unit.procedures.bump.test_bump import STAGING, current, decided

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from requorum.changes import ChangeFailedError
-from requorum.changes.files import WriteFile
-from requorum.facts.pki import ca
-from requorum.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
-from requorum.procedures.certificates.changes import (
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.changes.files import WriteFile
+from requorum.hosts.facts.pki import ca
+from requorum.hosts.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
+from requorum.hosts.procedures.certificates.changes import (
     InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from requorum.procedures.certificates import clients
+from requorum.hosts.procedures.certificates import clients
 from tests.unit.builders import conf, healthy
 from tests.unit.made_certificates import CA, CONF, NOW, certificate, files
 

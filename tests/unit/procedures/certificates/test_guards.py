@@ -8,13 +8,13 @@ from dataclasses import replace
 import pytest
 from cryptography import x509
 
-from requorum import invocation
-from requorum.diagnosis.preflight.certificates import certificate_orders
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.facts.pki.ca import Ca, CaKey, certificates_of, public_pem
-from requorum.facts.pki.certificates import PAIRS, CertificateFile, Certificates
-from requorum.procedures.certificates import rules
-from requorum.procedures.certificates.fixture import Authority
+from requorum.common import invocation
+from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
+from requorum.hosts.facts.pki.ca import Ca, CaKey, certificates_of, public_pem
+from requorum.hosts.facts.pki.certificates import PAIRS, CertificateFile, Certificates
+from requorum.hosts.procedures.certificates import rules
+from requorum.hosts.procedures.certificates.fixture import Authority
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from tests.unit.builders import conf, facts, inventory, machine, name, names
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf
 from tests.unit.made_certificates import CONF

@@ -14,19 +14,16 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab import pki
 from requorum.api import operations
-from requorum.changes import Change
-from requorum.diagnosis.preflight import certificate_expiry
-from requorum.diagnosis.preflight.certificates import (
-    CertificateOrder,
-    certificate_orders,
-)
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment import preamble
-from requorum.facts.host import HostFacts
-from requorum.facts.pki import ca, certificate_requests, certificates
-from requorum.problems import Problem
-from requorum.procedures.certificates.changes import SIGNED, signed_path
-from requorum.procedures.certificates.rules import add_renewals, describe_not_renewed
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change
+from requorum.hosts.diagnosis.preflight import certificate_expiry
+from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, certificate_orders
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki import ca, certificate_requests, certificates
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts import preamble
+from requorum.hosts.procedures.certificates.changes import SIGNED, signed_path
+from requorum.hosts.procedures.certificates.rules import add_renewals, describe_not_renewed
 from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
 from tests.unit.ca_folder import ME, RelocatedShell
 from tests.unit.cluster_pki import ROOT, make_leaf

@@ -10,22 +10,22 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.roles import Role
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import OpenFile
-from requorum.facts.marker import RepairWork
-from requorum.facts.pki.ca import Ca, CaKey
-from requorum.facts.pki.certificate_requests import CertificateRequests
-from requorum.facts.pki.certificates import Certificates
-from requorum.operations.marker import marker_for
-from requorum.parsing.urls import host_of
-from requorum.procedures.certificates import rules as renewal
-from requorum.procedures.certificates.procedure import CertificateRepair
-from requorum.procedures.certificates.rules import needs_restart
-from requorum.procedures.decision import give_verdict
-from requorum.procedures.registry import Procedures, repairable_faults
+from requorum.common.parsing.urls import host_of
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import OpenFile
+from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.facts.pki.ca import Ca, CaKey
+from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.facts.pki.certificates import Certificates
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.certificates import rules as renewal
+from requorum.hosts.procedures.certificates.procedure import CertificateRepair
+from requorum.hosts.procedures.certificates.rules import needs_restart
+from requorum.hosts.procedures.decision import give_verdict
+from requorum.hosts.procedures.registry import Procedures, repairable_faults
+from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.run import Run
 from runbook import test_wrong_certificates as steps
 from tests.unit import builders
 from tests.unit.builders import (

@@ -9,20 +9,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum import invocation
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.ca import Ca
-from requorum.facts.pki.certificate_requests import CertificateRequests
-from requorum.facts.pki.certificates import Certificates
-from requorum.operations.marker import marker_for
-from requorum.parsing.urls import host_of
-from requorum.procedures.certificates import rules
-from requorum.procedures.certificates.procedure import CertificateRepair
-from requorum.procedures.decision import give_verdict
-from requorum.procedures.restart_order import PAUSE_NOTICE
-from requorum.request import Request
+from requorum.common import invocation
+from requorum.common.parsing.urls import host_of
+from requorum.common.request import Request
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.ca import Ca
+from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.facts.pki.certificates import Certificates
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.certificates import rules
+from requorum.hosts.procedures.certificates.procedure import CertificateRepair
+from requorum.hosts.procedures.decision import give_verdict
+from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
+from requorum.hosts.recovery.run import Run
 from runbook import test_expiring_certificates as steps
 from runbook.test_wrong_certificates import faulty_certificates
 from tests.unit.builders import healthy, member, names, peer, stopped
@@ -125,7 +125,7 @@ def test_a_resumed_run_restarts_no_member_unless_that_is_still_safe(
     if obstacle == "stopped member":
         hosts[2] = stopped(2)
     if obstacle == "unsafe restart":
-        monkeypatch.setattr("requorum.procedures.certificates.procedure.would_restart_unchanged", lambda _: False)
+        monkeypatch.setattr("requorum.hosts.procedures.certificates.procedure.would_restart_unchanged", lambda _: False)
     resumed = run_for(*(replace(facts, marker=marker_for(facts, first.marker)) for facts in hosts), faulty=ALL_EXPIRING)
     assert resumed.hosts(steps.expiring_certificates) == (() if obstacle else names(0, 1, 2))
     assert resumed.hosts(faulty_certificates) == ()

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.procedures.certificates.fixture import Authority
+from requorum.hosts.procedures.certificates.fixture import Authority
+from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from tests.unit.cluster_pki import ISSUING, ROOT, make_leaf
 from tests.unit.local_shell import LocalShell
 from tests.unit.procedures.certificates.test_guards import ADDRESS, member, order_for, with_file
@@ -48,9 +48,9 @@ def check_presented_chain(presents_chain, tmp_path, monkeypatch, shell):
     host = with_file(member(leaf, trusted=(ISSUING, ROOT)), "cert-file", path=str(path))
     order = replace(order_for(host), kinds=("server",))
     run = SimpleNamespace(orders=lambda: [order], remotes={host.name: shell}, survey={host.name: host}, model=None)
-    monkeypatch.setattr("requorum.procedures.certificates.fixture.configured_kinds", lambda _: ["server"])
+    monkeypatch.setattr("requorum.hosts.procedures.certificates.fixture.configured_kinds", lambda _: ["server"])
     with serving(path) as address:
-        monkeypatch.setattr("requorum.procedures.certificates.fixture.tls_addresses", lambda *_: [address])
+        monkeypatch.setattr("requorum.hosts.procedures.certificates.fixture.tls_addresses", lambda *_: [address])
         faults = Authority(run).check_served(EtcdMember(run, host.name))
         assert faults == Authority(run).check_trusted(EtcdMember(run, host.name))
     assert ["trusts only the root" in fault for fault in faults] == ([] if presents_chain else [True])

@@ -9,9 +9,9 @@ from typing import NoReturn, cast
 
 import pytest
 
-from requorum.changes import ChangeFailedError
-from requorum.procedures.quota import facts as usage
-from requorum.procedures.quota.operations import defragment
+from requorum.hosts.changes import ChangeFailedError
+from requorum.hosts.procedures.quota import facts as usage
+from requorum.hosts.procedures.quota.operations import defragment
 from requorum.remote import Remote, RemoteError
 from tests.unit.builders import healthy
 from tests.unit.kubeadm_manifest import MANIFEST

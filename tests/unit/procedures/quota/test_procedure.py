@@ -10,20 +10,20 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import ABORT_TOO_LATE, Mode
-from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
+from requorum.common.decisions import Decisions
+from requorum.common.request import Request
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
-from requorum.facts.host import Agreement, HostFacts
-from requorum.operations.marker import marker_for
-from requorum.procedures import inspection
-from requorum.procedures.quota import procedure as space
-from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.facts.host import Agreement, HostFacts
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.quota import procedure as space
+from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
 from requorum.remote import Remote
-from requorum.request import Request
 from runbook import test_full_quota as steps
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, names, process, stopped, survey
 
@@ -33,7 +33,7 @@ Examine = Callable[..., Run]
 
 @pytest.fixture
 def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
-    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))

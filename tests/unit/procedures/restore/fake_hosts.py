@@ -10,17 +10,17 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.decisions import Decisions
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.state.api import Api
+from requorum.hosts.facts.state.api import Api
+from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
 from requorum.inventory.model import Backup
-from requorum.problems import Problem
-from requorum.procedures.restore.salvage.hosts import HostProvider
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.sources import Replay, Sources
 from requorum.remote import RemoteError
 from requorum.remote.local import LocalRunner
-from requorum.salvage.sources import Replay, Sources
 from tests.unit.builders import DEAF, conf, facts, inventory, machine
 from tests.unit.local_shell import StreamsByFetch
 

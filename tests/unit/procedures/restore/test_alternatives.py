@@ -7,13 +7,13 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.backups.key_store import SnapshotStore
-from requorum.diagnosis.verdict.diagnose import diagnose
+from requorum.common.request import Request
 from requorum.etcd.storage.backend import read_image
-from requorum.procedures.restore.procedure import RestoreProcedure
-from requorum.procedures.restore.snapshots.alternatives import offer_alternative
-from requorum.request import Request
-from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.procedures.restore.procedure import RestoreProcedure
+from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.salvage.rescue.bolt_writer import write_database
+from requorum.run.snapshots.alternatives import offer_alternative
 from tests.unit.plugin.output.test_restore import restoring
 from tests.unit.procedures.backup.test_catalog import inventory, write
 from tests.unit.procedures.restore.fake_hosts import FakeRemote

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from requorum.backups.snapshot_file import read_file
-from requorum.procedures.restore.fixture import compare_members
+from requorum.hosts.procedures.restore.fixture import compare_members
+from requorum.offline.backups.snapshot_file import read_file
 from tests.unit.engine.fake_member import DATABASE, KEYS, REVISION, FakeMember
 
 

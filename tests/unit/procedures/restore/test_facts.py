@@ -8,12 +8,12 @@ from typing import cast
 
 import pytest
 
-from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import inspect_data
-from requorum.facts.host import HostFacts
-from requorum.procedures.restore.facts import compare_hosts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.restore.facts import compare_hosts
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import Remote
 from tests.unit.builders import conf, name, stopped, survey
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack

@@ -9,16 +9,16 @@ from pathlib import PurePosixPath
 import pytest
 
 from requorum.api import operations
-from requorum.changes import Change
-from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
-from requorum.changes.files import RemoveFile
-from requorum.diagnosis.restores import as_record
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import FORCED_PATH
-from requorum.facts.restore import STAGING_PREFIX, Stage, stage_of
-from requorum.operations.marker import marker_for
-from requorum.procedures.abort.rules import plan_rollback, rollback_actions
-from requorum.procedures.restore.changes import CommitRestore, DiscardRestored, InstallRestored, StageRestore
+from requorum.hosts.changes import Change
+from requorum.hosts.changes.data_dir import CreateDataDir, MoveAside, MoveBack
+from requorum.hosts.changes.files import RemoveFile
+from requorum.hosts.diagnosis.restores import as_record
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import FORCED_PATH
+from requorum.hosts.facts.restore import STAGING_PREFIX, Stage, stage_of
+from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.abort.rules import plan_rollback, rollback_actions
+from requorum.hosts.procedures.restore.changes import CommitRestore, DiscardRestored, InstallRestored, StageRestore
 from tests.unit.builders import (
     STOPPED,
     conf,

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.remains import read_remains
+from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import RemoteError
 from tests.unit.builders import healthy_api, members, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, field

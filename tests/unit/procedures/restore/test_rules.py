@@ -6,22 +6,22 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.lineage import drop_finished_markers
-from requorum.diagnosis.restores import RestorePlan, as_record, record_for
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.data_dir import DataDir, unreadable
-from requorum.facts import marker as markers
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.nearby_data import NearbyData
-from requorum.facts.marker import Marker, Restore, RestoredMember
-from requorum.facts.restore import STAGING_PREFIX, Stage
-from requorum.facts.state.v2_api import V2
+from requorum.hosts.diagnosis.lineage import drop_finished_markers
+from requorum.hosts.diagnosis.restores import RestorePlan, as_record, record_for
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.facts import marker as markers
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.machine.nearby_data import NearbyData
+from requorum.hosts.facts.marker import Marker, Restore, RestoredMember
+from requorum.hosts.facts.restore import STAGING_PREFIX, Stage
+from requorum.hosts.facts.state.v2_api import V2
+from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_restorable
+from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
-from requorum.procedures.restore.preflight import bump_for_restore, check_restorable
-from requorum.procedures.restore.rules import diagnose_restore
 from tests.unit.builders import (
     THREE,
     conf,

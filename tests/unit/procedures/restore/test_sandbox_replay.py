@@ -8,14 +8,14 @@ from typing import cast
 
 import pytest
 
-from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT, write_sandbox_log
-from requorum.facts.machine.disk import Room
-from requorum.procedures.restore.salvage.sandbox import HostSandbox, check_capacity
+from requorum.hosts.procedures.restore.salvage.sandbox import HostSandbox, check_capacity
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import RECOVERY, Advice
 from requorum.remote import Remote
-from requorum.salvage.advice import RECOVERY, Advice
+from requorum.remote.probes.disk import Room
 from tests.unit.builders import facts
 
 PUT, V2_PUT, ADD_MEMBER_9 = b"\x22\x03\x0a\x01k", b"\x12\x03PUT\x1a\x02/k", b"\x10\x00\x18\x09"

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.storage.backend import read_image
-from requorum.procedures.restore.snapshots import search as find_snapshots
-from requorum.procedures.restore.snapshots.found import FoundSnapshot, list_snapshots
+from requorum.run.snapshots import search as find_snapshots
+from requorum.run.snapshots.found import FoundSnapshot, list_snapshots
 from tests.unit.procedures.backup.test_catalog import FakeRemote, suggested, write
 from tests.unit.procedures.restore.test_source import GOOD, PACKERS
 

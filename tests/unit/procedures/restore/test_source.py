@@ -22,15 +22,15 @@ from typing import cast
 
 import pytest
 
-from requorum.backups import unpack as snapshot_unpack
-from requorum.backups.format import Manifest, SavedFile
+from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
-from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
-from requorum.problems import Problem
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.offline.backups import unpack as snapshot_unpack
+from requorum.offline.backups.format import Manifest, SavedFile
 from requorum.remote import Remote
+from requorum.run.snapshots.source import SnapshotSource
 from tests.stored_keys import keys_at
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
 from tests.unit.salvage.test_histories import write as write_puts
@@ -307,7 +307,7 @@ def test_a_skipped_snapshot_prevents_the_choice(
 
 def test_optional_decompressors_are_not_needed_to_start() -> None:
     blocked = ["lzma", "bz2", "_lzma", "_bz2", "_zstd", "backports.zstd"]
-    modules = "requorum.api, requorum.procedures.restore.snapshots.source"
+    modules = "requorum.api, requorum.run.snapshots.source"
     code = f"import sys; sys.modules.update(dict.fromkeys({blocked})); import {modules}"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 

@@ -11,10 +11,10 @@ from typing import BinaryIO, cast
 
 import pytest
 
-from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot
-from requorum.procedures.restore.snapshots import trial as snapshot_trial
-from requorum.procedures.restore.snapshots.trial import distribute_snapshot
+from requorum.hosts.procedures.restore import trial as snapshot_trial
+from requorum.hosts.procedures.restore.trial import distribute_snapshot
+from requorum.hosts.recovery.run import Run
 from requorum.remote import ConnectionLostError
 from requorum.remote.watch import with_watch
 from tests.unit.builders import facts, machine, name

@@ -6,9 +6,9 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from requorum.diagnosis.preflight.hosts import check_host, check_image_version
 from requorum.etcd.snapshot import Snapshot
-from requorum.procedures.restore.preflight import check_versions
+from requorum.hosts.diagnosis.preflight.hosts import check_host, check_image_version
+from requorum.hosts.procedures.restore.preflight import check_versions
 from tests.unit.builders import facts, machine
 
 

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.survey.surveyor import Surveyor
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.data_dir import Crash, Trial
-from requorum.facts.state.ending import Ending
+from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.facts.machine.activity import Activity, State
-from requorum.procedures.start import fixture
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.facts.machine.activity import Activity, State
+from requorum.hosts.procedures.start import fixture
 from tests.unit.builders import leaderless, name, names
 
 

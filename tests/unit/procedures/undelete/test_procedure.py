@@ -10,22 +10,22 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.changes.executor import Executor
-from requorum.client.base import Pair
-from requorum.client.host import HostClient
-from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.facts.client_host import with_clients
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker
-from requorum.platforms.kubernetes.facts import API, MANAGER
-from requorum.platforms.registry import platforms_for
-from requorum.procedures import inspection
-from requorum.procedures.undelete.base import KEY_LIST, UndeletePlan
-from requorum.procedures.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
-from requorum.procedures.undelete.procedure import Undelete
+from requorum.common.request import Request, UndeleteRequest
+from requorum.etcd.api.client import Pair
+from requorum.hosts.changes.etcd_client import HostClient
+from requorum.hosts.clients.kubernetes.facts import API, MANAGER
+from requorum.hosts.clients.registry import platforms_for
+from requorum.hosts.facts.client_host import with_clients
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.undelete.procedure import Undelete
+from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.authentication import LoginCheck
 from requorum.remote import Remote
-from requorum.request import Request, UndeleteRequest
+from requorum.run.executor import Executor
+from requorum.run.undelete.base import KEY_LIST, UndeletePlan
+from requorum.run.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
 from tests.unit.builders import emptied, inventory, leaderless, stopped, survey
 from tests.unit.etcd.test_kubernetes_namespaces import ENCRYPTED, stored
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK

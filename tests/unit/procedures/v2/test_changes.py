@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.procedures.v2.changes import _ETCDCTL_BACKUP
+from requorum.hosts.procedures.v2.changes import _ETCDCTL_BACKUP
 from tests.unit.local_shell import LocalShell, stand_in
 
 

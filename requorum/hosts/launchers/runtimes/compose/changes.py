@@ -11,20 +11,20 @@ from dataclasses import dataclass
 
 import yaml
 
-from requorum.changes.base import Change, ScriptChange, quote
-from requorum.changes.files import AssembleFile, WriteFile, atomic_write
-from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
-from requorum.changes.start_log import FAILURES, WATCH_LOG
 from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.values import is_true
-from requorum.facts.client_host import Facts
-from requorum.facts.containers.docker import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import FORCE_FLAG, IS_RUNNING
-from requorum.runtimes.engines import UPDATE_POLICY
+from requorum.hosts.changes.base import Change, ScriptChange, quote
+from requorum.hosts.changes.files import AssembleFile, WriteFile, atomic_write
+from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
+from requorum.hosts.changes.start_log import FAILURES, WATCH_LOG
+from requorum.hosts.facts.client_host import Facts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import FORCE_FLAG, IS_RUNNING
+from requorum.hosts.launchers.containers.docker import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
+from requorum.hosts.launchers.runtimes.engines import UPDATE_POLICY
 
 _CREATE_SECONDS = 120
 """How long Compose may take to replace the container. It may have to pull the image."""

@@ -6,20 +6,20 @@ import shlex
 from dataclasses import dataclass
 from typing import cast
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.backup import SavePodLog
-from requorum.changes.service import EnableEtcd
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import Problem
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.containers.docker import DOCKER, FORCE
-from requorum.facts.deployment.compose_settings import not_applied
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.advisor import ManualStep
-from requorum.parsing.env_file import Dialect
-from requorum.problems import Problem
-from requorum.runtimes.base import (
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.backup import SavePodLog
+from requorum.hosts.changes.service import EnableEtcd
+from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.launchers.containers.docker import DOCKER, FORCE
+from requorum.hosts.launchers.facts.advisor import ManualStep
+from requorum.hosts.launchers.facts.compose_settings import not_applied
+from requorum.hosts.launchers.runtimes.base import (
     Runtime,
     check_no_conflicts,
     check_unit_enabled,
@@ -27,7 +27,7 @@ from requorum.runtimes.base import (
     kill_if_hung,
     numeric_user,
 )
-from requorum.runtimes.compose.changes import (
+from requorum.hosts.launchers.runtimes.compose.changes import (
     FenceService,
     RemoveForce,
     StartService,

@@ -16,16 +16,16 @@ import base64
 import shlex
 from dataclasses import dataclass, field
 
-from requorum.changes.base import LABELLED, ScriptChange, quote
-from requorum.changes.data_dir import MOVE_FUNCTIONS
-from requorum.changes.guard import LAUNCH
-from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
-from requorum.changes.start_log import WATCH_LOG
-from requorum.etcd.config.observed import DELETION_NOTE, START_OUTPUT
 from requorum.etcd.storage.wal import sandbox_log
-from requorum.facts.deployment.runtime import LOG
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
+from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
+from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
+from requorum.hosts.changes.guard import LAUNCH
+from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
+from requorum.hosts.changes.start_log import WATCH_LOG
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING, ONLY_OPEN
+from requorum.hosts.launchers.facts.observed import DELETION_NOTE, START_OUTPUT
+from requorum.hosts.launchers.facts.runtime import LOG
 
 _NOTICE = "Requorum keeps etcd from starting with this file, and removes it when this member may run again."
 _FUNCTIONS = f"""{LAUNCH}{ONLY_OPEN}{CLOSE_STALLED}

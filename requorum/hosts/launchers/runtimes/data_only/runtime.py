@@ -6,21 +6,21 @@ import shlex
 from dataclasses import dataclass
 from typing import cast
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.data_dir import CreateDataDir
-from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.service import EnableEtcd
-from requorum.diagnosis.manual_edits import describe_edit
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.etcd.config.observed import RECORD, START_OUTPUT, Launcher, ObservedSource
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import ETCD_GUIDE, Problem
 from requorum.etcd.versions import capabilities
-from requorum.facts.deployment.offline import advise_salvage
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.advisor import ManualStep, ProgramAdvice
-from requorum.parsing.env_file import Dialect
-from requorum.problems import ETCD_GUIDE, Problem
-from requorum.runtimes.base import Runtime, check_unit_enabled, format_steps, kill_if_hung, numeric_user
-from requorum.runtimes.data_only.changes import (
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.data_dir import CreateDataDir
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.changes.service import EnableEtcd
+from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.launchers.facts.advisor import ManualStep, ProgramAdvice
+from requorum.hosts.launchers.facts.observed import RECORD, START_OUTPUT, Launcher, ObservedSource
+from requorum.hosts.launchers.facts.offline import advise_salvage
+from requorum.hosts.launchers.runtimes.base import Runtime, check_unit_enabled, format_steps, kill_if_hung, numeric_user
+from requorum.hosts.launchers.runtimes.data_only.changes import (
     PlaceFence,
     RemoveFence,
     StartLauncher,
@@ -28,7 +28,7 @@ from requorum.runtimes.data_only.changes import (
     TryFence,
     WriteFirstWal,
 )
-from requorum.runtimes.image_tools import ExtractTools
+from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
 
 _STOPPED_NOTE = "/run/requorum-stopped"
 """launcher.sh writes it. It must not outlast the run, because the operator may start etcd afterwards."""

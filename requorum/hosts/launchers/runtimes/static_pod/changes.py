@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from requorum.changes.base import ScriptChange, atomic_copy, quote
-from requorum.changes.config import force_only_once
-from requorum.changes.files import EditFile
-from requorum.changes.service import CLOSE_STALLED, SERVES, Start, started
-from requorum.changes.start_log import WATCH_LOG
-from requorum.facts.client_host import Facts
-from requorum.facts.containers import manifest
-from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.pod_profile import OPENSHIFT, PodProfile
-from requorum.facts.deployment.runtime import FORCE_SHELL, MANIFEST, PARKED
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
+from requorum.hosts.changes.base import ScriptChange, atomic_copy, quote
+from requorum.hosts.changes.config import force_only_once
+from requorum.hosts.changes.files import EditFile
+from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, started
+from requorum.hosts.changes.start_log import WATCH_LOG
+from requorum.hosts.facts.client_host import Facts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
+from requorum.hosts.launchers.containers.pod_profile import OPENSHIFT, PodProfile
+from requorum.hosts.launchers.facts.runtime import FORCE_SHELL, MANIFEST, PARKED
 
 EXIT_SECONDS = 120
 """The deadline for a pod to exit. The node service scans its directory every 20 s and gives a container 30 s."""

@@ -9,20 +9,26 @@ import re
 import shlex
 from dataclasses import dataclass, replace
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.backup import SavePodLog
-from requorum.client.maintenance import Maintenance
+from requorum.common.problems import Problem
 from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.containers import manifest
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment.runtime import KUBEADM_LOG_COMMAND
-from requorum.facts.host import HostFacts, MissingFactError
-from requorum.problems import Problem
-from requorum.runtimes.base import check_no_conflicts, kill_if_hung
-from requorum.runtimes.static_pod.kubelet import KeepPodAlive, ReturnManifest, RunPod, StopPod, set_force
-from requorum.runtimes.static_pod.problems import check_single_manifest
-from requorum.runtimes.static_pod.runtime import StaticPod
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.backup import SavePodLog
+from requorum.hosts.changes.maintenance import Maintenance
+from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.launchers.containers import manifest
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts.runtime import KUBEADM_LOG_COMMAND
+from requorum.hosts.launchers.runtimes.base import check_no_conflicts, kill_if_hung
+from requorum.hosts.launchers.runtimes.static_pod.kubelet import (
+    KeepPodAlive,
+    ReturnManifest,
+    RunPod,
+    StopPod,
+    set_force,
+)
+from requorum.hosts.launchers.runtimes.static_pod.problems import check_single_manifest
+from requorum.hosts.launchers.runtimes.static_pod.runtime import StaticPod
 
 _PKI = tuple(
     f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")

@@ -9,23 +9,23 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import Change, ScriptChange, quote
-from requorum.changes.config import SetForce
-from requorum.changes.files import atomic_write
-from requorum.changes.service import CLOSE_STALLED, SERVES, Start
-from requorum.changes.start_log import WATCH_LOG
-from requorum.client.host import HostClient
-from requorum.client.maintenance import Maintenance
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
-from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.deployment.config_files import beside, location
-from requorum.facts.deployment.runtime import FORCE_SHELL, PROXIES
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.shell import NAMES
+from requorum.hosts.changes.base import Change, ScriptChange, quote
+from requorum.hosts.changes.config import SetForce
+from requorum.hosts.changes.etcd_client import HostClient
+from requorum.hosts.changes.files import atomic_write
+from requorum.hosts.changes.maintenance import Maintenance
+from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start
+from requorum.hosts.changes.start_log import WATCH_LOG
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.facts.shell import NAMES
+from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts.config_files import beside, location
+from requorum.hosts.launchers.facts.runtime import FORCE_SHELL, PROXIES
+from requorum.hosts.launchers.runtimes.static_pod.changes import after_move_back, after_move_out, define_move
 from requorum.remote import Remote
-from requorum.runtimes.static_pod.changes import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20
 """How long etcd may take to exit before it is killed, as for a service."""

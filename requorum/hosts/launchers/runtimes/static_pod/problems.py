@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.wording import etcdctl
-from requorum.facts.containers.manifest import ManifestError
-from requorum.facts.deployment.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
-from requorum.facts.host import HostFacts
-from requorum.problems import Problem
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.wording import etcdctl
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.containers.manifest import ManifestError
+from requorum.hosts.launchers.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
 
 
 def manifest_missing(facts: HostFacts) -> Problem:

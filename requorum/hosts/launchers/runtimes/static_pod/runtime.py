@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes import Change, ScriptChange
-from requorum.changes.config import SetForce
-from requorum.changes.service import EnableEtcd
-from requorum.facts.deployment.runtime import ASIDE, ASIDE_DIRECTORY
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.service import NOT_AT_BOOT
-from requorum.parsing.env_file import Dialect
-from requorum.problems import Problem
-from requorum.runtimes.base import (
+from requorum.common.parsing.env_file import Dialect
+from requorum.common.problems import Problem
+from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.config import SetForce
+from requorum.hosts.changes.service import EnableEtcd
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import ASIDE, ASIDE_DIRECTORY
+from requorum.hosts.launchers.facts.service import NOT_AT_BOOT
+from requorum.hosts.launchers.runtimes.base import (
     START_BY_RECOVERY,
     Runtime,
     check_force_not_set,
@@ -24,8 +24,12 @@ from requorum.runtimes.base import (
     kill_if_hung,
     numeric_user,
 )
-from requorum.runtimes.static_pod.changes import ParkManifest, StartPod
-from requorum.runtimes.static_pod.problems import check_node_service, check_probe_removable, check_single_manifest
+from requorum.hosts.launchers.runtimes.static_pod.changes import ParkManifest, StartPod
+from requorum.hosts.launchers.runtimes.static_pod.problems import (
+    check_node_service,
+    check_probe_removable,
+    check_single_manifest,
+)
 
 _END_POD = "sleep 30 && pkill -xf etcd --ns 1 --nslist net"
 """Normally the node service has stopped the pod by then. It stops none if it is down or has not reached an API server

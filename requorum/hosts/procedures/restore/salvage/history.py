@@ -7,22 +7,22 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.restores import find_restored_cluster
-from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.surveyor import Surveyor
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.restores import find_restored_cluster
+from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
-from requorum.problems import Problem
-from requorum.procedures.restore.salvage.hosts import HostProvider
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import RECOVERY, Advice
+from requorum.offline.salvage.inputs import Input
+from requorum.offline.salvage.reach import Reach
+from requorum.offline.salvage.rebuild import open_sources
+from requorum.offline.salvage.sources import Sources
 from requorum.remote import Remote
 from requorum.remote.etcd_login import EtcdLogin
-from requorum.salvage.advice import RECOVERY, Advice
-from requorum.salvage.inputs import Input
-from requorum.salvage.reach import Reach
-from requorum.salvage.rebuild import open_sources
-from requorum.salvage.sources import Sources
+from requorum.run.snapshots.source import SnapshotSource
 
 
 @dataclass(frozen=True)

@@ -11,34 +11,34 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.backups.snapshot_file import SnapshotError, read_file
-from requorum.consent import LossKind
-from requorum.diagnosis.assessment.origins import revision_of
-from requorum.engine.survey import wal_cache
-from requorum.engine.survey.member_data import fetch_database
+from requorum.common.consent import LossKind
+from requorum.common.parsing.utf8 import printable
+from requorum.common.problems import Problem
+from requorum.common.threads import map_concurrently
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
 from requorum.etcd.storage.wal.remains import REPAIRED
-from requorum.facts.host import HostFacts
-from requorum.facts.state import wal_files
-from requorum.facts.state.database import read_database
+from requorum.hosts.diagnosis.assessment.origins import revision_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state import wal_files
+from requorum.hosts.procedures.restore.facts import has_newest_record
+from requorum.hosts.survey import wal_cache
+from requorum.hosts.survey.member_data import fetch_database
 from requorum.inventory import Inventory
-from requorum.parsing.utf8 import printable
-from requorum.problems import Problem
-from requorum.procedures.restore.facts import has_newest_record
-from requorum.procedures.restore.snapshots.found import FoundSnapshot
-from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, search_host
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.offline.backups.snapshot_file import SnapshotError, read_file
+from requorum.offline.salvage.advice import RECOVERY
+from requorum.offline.salvage.bases import Base, Bases, Member
+from requorum.offline.salvage.rewind import write_at_index
+from requorum.offline.salvage.voters import Voters, read_voters
+from requorum.offline.salvage.wals import ClusterLog, Wal, Wals
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
-from requorum.salvage.advice import RECOVERY
-from requorum.salvage.bases import Base, Bases, Member
-from requorum.salvage.rewind import write_at_index
-from requorum.salvage.voters import Voters, read_voters
-from requorum.salvage.wals import ClusterLog, Wal, Wals
-from requorum.threads import map_concurrently
+from requorum.remote.probes.database import read_database
+from requorum.run.snapshots.found import FoundSnapshot
+from requorum.run.snapshots.search import search_backups, search_bucket, search_host
+from requorum.run.snapshots.source import SnapshotSource
 
 _OLD_COPIES = 6
 """How many old copies of a WAL are read on each host, newest first."""

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from requorum import bundle
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.members import classify
+from requorum.common import bundle
+from requorum.common.rescued import UNCERTAIN_KEYS
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
-from requorum.facts.marker import Restore
-from requorum.procedures.base import Item
-from requorum.procedures.restore import rules
-from requorum.procedures.restore.procedure import RestoreProcedure, describe_contents
-from requorum.procedures.restore.rules import refusal
-from requorum.procedures.restore.salvage import rules as salvage
-from requorum.rescued import UNCERTAIN_KEYS
+from requorum.hosts.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.members import classify
+from requorum.hosts.facts.marker import Restore
+from requorum.hosts.procedures.base import Item
+from requorum.hosts.procedures.restore import rules
+from requorum.hosts.procedures.restore.procedure import RestoreProcedure, describe_contents
+from requorum.hosts.procedures.restore.rules import refusal
+from requorum.hosts.procedures.restore.salvage import rules as salvage
+from requorum.offline.backups.snapshot_file import SnapshotError
 
 
 class SalvageProcedure(RestoreProcedure):

@@ -11,26 +11,26 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import replace
 
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.engine import locks
-from requorum.engine.run import Run
+from requorum.common.rescued import UNCERTAIN_KEYS
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.patroni import find_after_replay
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Restore
+from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
+from requorum.hosts.procedures.restore.salvage.sandbox import HostSandbox
+from requorum.hosts.recovery import locks
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
-from requorum.procedures.restore.salvage.hosts import HostProvider
-from requorum.procedures.restore.salvage.sandbox import HostSandbox
-from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.salvage.advice import RECOVERY, Advice
+from requorum.offline.salvage.last_resort import list_uncertain, summarize
+from requorum.offline.salvage.rescue.result import Rescue
+from requorum.offline.salvage.sandbox import OF_ONE_BASE
+from requorum.offline.salvage.sources import Replay, Sources, find_writer
 from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL
-from requorum.rescued import UNCERTAIN_KEYS
-from requorum.salvage.advice import RECOVERY, Advice
-from requorum.salvage.last_resort import list_uncertain, summarize
-from requorum.salvage.rescue.result import Rescue
-from requorum.salvage.sandbox import OF_ONE_BASE
-from requorum.salvage.sources import Replay, Sources, find_writer
+from requorum.run.snapshots.source import SnapshotSource
 
 _OF_ONE_HOST = ("replay-no-space", "replay-no-memory", "etcd-missing", "snapshot-too-new")
 """The problems after which another host is tried."""

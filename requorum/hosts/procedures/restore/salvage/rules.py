@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum import invocation
-from requorum.consent import LossKind
-from requorum.diagnosis.assessment import excess
-from requorum.diagnosis.hazards.misplaced_data import is_empty_host
-from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.wording import command, lines, salvage_command
+from requorum.common import invocation
+from requorum.common.consent import LossKind
 from requorum.etcd.snapshot import LATEST
-from requorum.facts.host import HostFacts
-from requorum.facts.marker import RESTORED_PATH
+from requorum.hosts.diagnosis.assessment import excess
+from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.wording import command, lines, salvage_command
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RESTORED_PATH
 from requorum.inventory import Inventory
-from requorum.procedures.restore.snapshots.found import with_remedy
+from requorum.run.snapshots.found import with_remedy
 
 ONCE_RESOLVED = "Once the other problems are resolved, a recovery salvages what the damaged files contain."
 ALREADY_RESCUED = (

@@ -11,23 +11,23 @@ from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import BinaryIO
 
-from requorum import progress
-from requorum.audit.text import size
-from requorum.changes import sandbox, sandbox_restore
-from requorum.diagnosis.preflight.requirements import check_sandbox
-from requorum.diagnosis.preflight.space import Place, check_room
+from requorum.common import progress
+from requorum.common.problems import Problem
+from requorum.common.text import size
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
-from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import MEASURE, Room
-from requorum.problems import Problem
-from requorum.procedures.restore.preflight import check_versions
-from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs
+from requorum.hosts.changes import sandbox, sandbox_restore
+from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
+from requorum.hosts.diagnosis.preflight.space import Place, check_room
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.restore.preflight import check_versions
+from requorum.hosts.procedures.restore.trial import SANDBOX_EXTRA, Upload, sandbox_programs
+from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.sandbox import FLAGS, RESULT, Sandbox, require
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless
+from requorum.remote.probes.disk import MEASURE, Room
 from requorum.remote.watch import STALL_SECONDS, WATCH, watch_read
-from requorum.salvage.advice import Advice
-from requorum.salvage.sandbox import FLAGS, RESULT, Sandbox, require
 
 _IDLE_MEMORY = 100_000_000
 DIRECTORY = "etcd-scratch-replay"
