@@ -17,7 +17,7 @@ from bench.filled import Filled
 from bench.rounds import Leg, in_turns, median_ratio, settle
 from bench.timed import Timed, timed
 from lab import Lab, LabError, Spec, binaries, s3
-from requorum.hosts.procedures.backup.verification import read_saved_snapshot
+from requorum.offline.backups.snapshot_file import read_saved_snapshot
 
 RATIO, MEMORY = 1.5, 300_000_000
 """The limits at 2 GB: Requorum's time divided by the script's, and the bytes on the control node."""

@@ -1,6 +1,6 @@
 """Keep steps that were written for an earlier release working.
 
-Except for what `requorum.api.operations` calls, nothing here takes effect until an old module path is imported.
+Except for what `api.operations` and `plugin.state` call, nothing here takes effect until an old module path is imported.
 A path of the first release issues one DeprecationWarning and adds the old names to today's modules and classes.
 That release reported findings as strings, so problems are converted.
 
@@ -21,8 +21,15 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
 
-MOVED = {"cli.startup": "requorum.common.imports"}
+MOVED = {
+    "cli.startup": "requorum.common.imports",
+    "imports": "requorum.common.imports",
+    "engine.host": "requorum.hosts.recovery.host",
+}
 """The modules of later releases whose names are now in another module, unchanged."""
+
+EMPTY_PACKAGES = ("engine", "facts")
+"""These exist only as the parents of old modules."""
 
 MODULES: dict[str, dict[str, str]] = {
     "ansible": {"AnsibleGroup": "requorum.hosts.clients.ansible.fixture.AnsibleGroup"},
@@ -30,7 +37,7 @@ MODULES: dict[str, dict[str, str]] = {
     "causes": {"NOSPACE_CURE": "requorum._compat._NOSPACE"},
     "clients": {"Client": "requorum.hosts.recovery.fixtures.client_host.ClientHost"},
     "copied": {"lacking": "requorum.hosts.recovery.backups.member_copies.check_copy_complete"},
-    "diagnosis": {"Verdict": "requorum.hosts.diagnosis.verdict.diagnose.Verdict"},
+    "diagnosis": {"Verdict": "requorum.run.verdict.Verdict"},
     "facts.flannel": {"BY_HAND": "requorum.hosts.clients.flannel.facts.BY_HAND"},
     "fitness": {
         "LEAVE_OUT": "requorum._compat._LEAVE_OUT",
@@ -80,6 +87,7 @@ MODULES: dict[str, dict[str, str]] = {
     },
     "naming": {"places": "requorum.hosts.diagnosis.endpoints.host_addresses"},
     "only_open": {"endangered": "requorum.hosts.diagnosis.hazards.deleted_data.check_data_directory"},
+    "operations": {},
     "operations.backup": {
         "keep_configuration": "requorum.hosts.operations.backup.back_up_configuration",
         "keep_data": "requorum.hosts.operations.backup.back_up_data",
@@ -171,7 +179,7 @@ MODULES: dict[str, dict[str, str]] = {
     "runtimes": {"wants_every_member": "requorum.hosts.launchers.runtimes.static_pod.probe.probe_needs_all_members"},
     "space": {
         "LEFT": "requorum._compat._NOSPACE_CLEARED",
-        "NOSPACE": "requorum.hosts.diagnosis.preflight.capacity.NOSPACE",
+        "NOSPACE": "requorum.etcd.alarms.NOSPACE",
         "cannot_hold": "requorum.hosts.diagnosis.preflight.capacity.check_capacity",
         "is_raised": "requorum.hosts.diagnosis.preflight.capacity.has_alarm",
         "seconds_to_load": "requorum.hosts.diagnosis.preflight.capacity.seconds_to_load",
@@ -193,7 +201,7 @@ MODULES: dict[str, dict[str, str]] = {
         "proven": "requorum.plugin.steps.step.record_backup",
         "step": "requorum._compat._step",
     },
-    "stages.active": {"run_of": "requorum.plugin.state.run_of"},
+    "stages.active": {"run_of": "requorum.plugin.state.current_run"},
     "stages.plugin": {"pytest_plugins": "requorum._compat._PLUGINS"},
     "v2_store": {"V2Store": "requorum.hosts.procedures.v2.fixture.V2Store"},
     "way_back": {
@@ -201,7 +209,7 @@ MODULES: dict[str, dict[str, str]] = {
         "refuse_more_voters": "requorum.hosts.recovery.joins.join.require_no_other_voters",
     },
     "wellness": {
-        "CERTIFICATE_DAYS": "requorum.hosts.diagnosis.health.CERTIFICATE_DAYS",
+        "CERTIFICATE_DAYS": "requorum.etcd.tls.certificates.CERTIFICATE_DAYS",
         "left_behind": "requorum.hosts.diagnosis.health.check_no_leftovers",
         "member_lists": "requorum.hosts.diagnosis.health.member_lists",
         "members_not_in_conf": "requorum.hosts.diagnosis.health.check_no_missing_initial_members",
@@ -218,23 +226,14 @@ MODULES: dict[str, dict[str, str]] = {
 }
 """For each old module (without the prefix "requorum."), its old names and what they are today."""
 
-STILL_EXISTING = frozenset(
-    {
-        "diagnosis",
-        "operations.backup",
-        "operations.etcd",
-        "operations.fence",
-        "operations.membership",
-        "runtimes",
-    }
-)
-"""The old modules that still exist. They only gain the old names."""
+STILL_EXISTING = ("operations.backup", "operations.etcd", "operations.fence", "operations.membership")
+"""The old modules that are now in `requorum.hosts`. They gain the old names there."""
 
 ATTRIBUTES: tuple[tuple[str, str], ...] = (
     ("make", "requorum.run.executor.Executor.apply"),
-    ("without_mark", "requorum.hosts.diagnosis.rollback.RollbackPlan.missing_marker_advice"),
-    ("old_peers", "requorum.hosts.diagnosis.verdict.diagnose.Diagnosis.stale_members"),
-    ("path", "requorum.hosts.diagnosis.verdict.diagnose.Diagnosis.may_continue"),
+    ("without_mark", "requorum.hosts.diagnosis.rollback.HostRollbackPlan.missing_marker_advice"),
+    ("old_peers", "requorum.hosts.diagnosis.verdict.result.HostDiagnosis.stale_members"),
+    ("path", "requorum.hosts.diagnosis.verdict.result.HostDiagnosis.may_continue"),
     ("differences", "requorum.hosts.recovery.fixtures.baseline.ClientBaselines.differences"),
     ("problems", "requorum.hosts.recovery.fixtures.baseline.ClientBaselines.problems"),
     ("data", "requorum.hosts.recovery.fixtures.baseline.HostBaseline.should_have_data"),
@@ -280,7 +279,7 @@ ATTRIBUTES: tuple[tuple[str, str], ...] = (
     ("settled", "requorum.etcd.storage.data_dir.DataDir.last_committed"),
     ("words", "requorum.etcd.storage.data_dir.DataDir.description"),
     ("words", "requorum.etcd.storage.uncommitted.Tail.description"),
-    ("answers", "requorum.hosts.facts.state.api.Api.is_healthy"),
+    ("answers", "requorum.etcd.api.responses.Api.is_healthy"),
     ("version_open", "requorum.hosts.facts.host.HostFacts.version_unconfirmed"),
     ("kept_log", "requorum.hosts.facts.machine.system.Machine.saved_segment"),
     ("probe_is_out", "requorum.hosts.launchers.facts.service.Unit.probe_removed"),
@@ -373,6 +372,11 @@ def install() -> None:
     sys.meta_path.insert(0, _Importer())
 
 
+def add_run_of(state: Any) -> None:
+    """Give `plugin.state` the name under which an earlier conftest.py gets the current run."""
+    state.run_of = state.current_run
+
+
 def add_moved_operations(backup: ModuleType) -> None:
     """Give `operations.backup` the operations on the v2 store, which the steps of later releases expect there."""
     for name in ("back_up_v2", "list_v2_keys"):
@@ -412,25 +416,29 @@ class _Importer:
         package, _, name = fullname.partition(".")
         if package != "requorum":
             return None
-        if name in MOVED:
-            return ModuleSpec(fullname, self)  # type: ignore[arg-type]
-        parent, _, child = name.rpartition(".")
-        if name in MODULES and name not in STILL_EXISTING:
+        if name in MODULES:
             _activate(fullname)
-            return ModuleSpec(fullname, self, is_package=name == "stages")  # type: ignore[arg-type]
-        if parent in STILL_EXISTING and child in MODULES[parent]:
-            _activate(fullname)  # `from package import name` gets here if the package lacks the name, and then retries.
-        return None
+        elif name not in MOVED and name not in EMPTY_PACKAGES:
+            return None
+        is_package = name in (*EMPTY_PACKAGES, "operations", "stages")
+        return ModuleSpec(fullname, self, is_package=is_package)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Use the default module type."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Fill an old module."""
-        if new := MOVED.get(module.__name__.removeprefix("requorum.")):
-            vars(module).update(vars(import_module(new)) | vars(module))
-        else:
-            _add_old_names(module)
+        name = module.__name__.removeprefix("requorum.")
+        if name in MOVED:
+            sys.modules[module.__name__] = import_module(MOVED[name])
+        elif name in STILL_EXISTING:
+            sys.modules[module.__name__] = import_module(f"requorum.hosts.{name}")
+        elif name == "operations":  # Old steps use its modules as attributes of the package.
+            for child in MODULES:
+                if child.startswith("operations."):
+                    import_module(f"requorum.{child}")
+        elif name in MODULES:
+            _add_old_names(module, name)
 
 
 def _activate(imported: str) -> None:
@@ -440,11 +448,8 @@ def _activate(imported: str) -> None:
         return
     warnings.warn(f"{imported} is deprecated. Import from requorum.api instead.", DeprecationWarning, stacklevel=3)
     _activated = True
-    for name in MODULES:
-        if name in STILL_EXISTING:
-            _add_old_names(import_module(f"requorum.{name}"))
-        elif name.startswith("operations."):  # Old steps use these as attributes of the package.
-            setattr(import_module("requorum.hosts.operations"), name.partition(".")[2], _new_module(f"requorum.{name}"))
+    for name in STILL_EXISTING:
+        _add_old_names(import_module(f"requorum.hosts.{name}"), name)
     for old, new in ATTRIBUTES:
         owner = resolve_name(new.rpartition(".")[0])
         if not new.endswith(f".{old}"):
@@ -459,15 +464,8 @@ def _returns_problems(member: Any) -> bool:
     return "Problem" in str(getattr(getattr(member, "fget", member), "__annotations__", {}).get("return"))
 
 
-def _new_module(name: str) -> ModuleType:
-    """Return an old module without importing it, since its import may be what triggered the activation."""
-    module = ModuleType(name)
-    _add_old_names(module)
-    return module
-
-
-def _add_old_names(module: ModuleType) -> None:
-    for old, new in MODULES[module.__name__.removeprefix("requorum.")].items():
+def _add_old_names(module: ModuleType, old_module: str) -> None:
+    for old, new in MODULES[old_module].items():
         value = resolve_name(new)
         if new in AS_CONSTANT:
             value = value()

@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING
 from requorum.api import operations
 from requorum.common.invocation import command as command_for
 from requorum.common.problems import Problem
+from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.member_names import check_unique_names
+from requorum.etcd.tls.certificates import CERTIFICATE_DAYS, NO_CERTIFICATES
 from requorum.hosts import procedures
-from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.clients.patroni.fixture import PatroniKeys
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.health import (
-    CERTIFICATE_DAYS,
-    NO_CERTIFICATES,
     boot_state_note,
     check_compatible,
     check_no_extra_initial_members,
@@ -36,7 +36,6 @@ from requorum.hosts.diagnosis.health import (
 )
 from requorum.hosts.diagnosis.lineage import check_advertised_address, check_wal_unchanged
 from requorum.hosts.diagnosis.preflight.capacity import (
-    NOSPACE,
     check_capacity,
     check_quota,
     has_alarm,
@@ -60,8 +59,8 @@ from requorum.hosts.diagnosis.preflight.hosts import (
 from requorum.hosts.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
 from requorum.hosts.diagnosis.preflight.stopped import is_stopped
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis as Diagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import stage_of
 from requorum.hosts.launchers.runtimes.static_pod import probe as liveness_probe
 from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
@@ -76,6 +75,7 @@ from requorum.hosts.plugin.backups import (
     save_snapshot,
 )
 from requorum.hosts.plugin.failed_join import roll_back_join
+from requorum.hosts.plugin.waiting import wait_for_members, wait_until_healthy, wait_until_writable
 from requorum.hosts.procedures.bump.fixture import BumpCheck
 from requorum.hosts.procedures.certificates.fixture import Authority
 from requorum.hosts.procedures.certificates.procedure import (
@@ -146,15 +146,11 @@ from requorum.plugin.steps.step import (
     skip,
     step,
 )
-from requorum.plugin.steps.waiting import (
-    becomes_true,
-    wait_for,
-    wait_for_members,
-    wait_until,
-    wait_until_healthy,
-    wait_until_writable,
-)
+from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until
+from requorum.run.change import Change
 from requorum.run.executor import Executor
+from requorum.run.unknown import MissingFactError
+from requorum.run.verdict import Verdict
 
 _SUBJECTS = {
     "list_discarded_keys": "requorum.hosts.recovery.discarded.hosts",

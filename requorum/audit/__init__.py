@@ -1,1 +1,1 @@
-"""The journal of a run, and the reports that are built from it."""
+"""The evidence of a run: its journal, the HTML and Allure reports, the plan file, the seal and the signature."""

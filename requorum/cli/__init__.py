@@ -1,4 +1,7 @@
-"""The `requorum` command. Its modules are imported inside `main`, so that Ctrl-C during an import prints no traceback."""
+"""The `requorum` command: the arguments and the output of each subcommand, and all of `init` for hosts.
+
+Its modules are imported inside `main`, so that Ctrl-C during an import prints no traceback.
+"""
 
 from __future__ import annotations
 

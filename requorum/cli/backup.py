@@ -15,8 +15,8 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
 if TYPE_CHECKING:
-    from requorum.hosts.procedures.backup.procedure import Outcome
     from requorum.inventory import Inventory
+    from requorum.run.backup.procedure import Outcome
 
 SUMMARY = "take and verify a backup of a working cluster"
 USAGE = "%(prog)s -i FILE [--to DIR] [--keep N] [options]"
@@ -87,12 +87,12 @@ def run(args: argparse.Namespace) -> int:
 def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document) -> int:
     from requorum.audit.journal.file import JournalError
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.hosts.procedures.backup.procedure import NoBackupError, take_backup
     from requorum.offline.backups.catalog import backups_location
     from requorum.offline.backups.encryption import IdentityError, parse_recipients
     from requorum.plugin import signals
     from requorum.remote import LocalDiskFullError
     from requorum.remote.control_lock import LockedError
+    from requorum.run.backup.procedure import NoBackupError, take_backup
 
     location = args.to.absolute() if isinstance(args.to, Path) else args.to or backups_location(inventory.backup.to)
     signals.install_handlers()

@@ -17,8 +17,8 @@ from requorum.cli.salvage import advice_for, refuse
 from requorum.common import invocation
 
 if TYPE_CHECKING:
-    from requorum.hosts.procedures.restore.salvage.history import History
     from requorum.inventory import Inventory
+    from requorum.run.history import History
 
 SUMMARY = "find the revision before a deletion; changes nothing"
 USAGE = "%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]"
@@ -87,7 +87,6 @@ def run(args: argparse.Namespace) -> int:
         return USAGE_ERROR
 
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.hosts.procedures.restore.salvage.history import read_local_history
     from requorum.offline.backups.snapshot_file import SnapshotError
     from requorum.offline.salvage.advice import RECOVERY, find_unused_output
     from requorum.offline.salvage.choice import choose_history
@@ -95,6 +94,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.plugin import signals
     from requorum.plugin.output.history import describe_history, history_fields
     from requorum.remote import RemoteError
+    from requorum.run.history import read_local_history
 
     snapshot = str(args.restore or "")
     invocation.remember(replace(invocation.current(), restore=snapshot, identities=tuple(map(str, identities))))

@@ -10,8 +10,8 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.plugin.fleet.entries import Entry
+from requorum.run.verdict import Verdict
 
 GAUGES = {
     "check_success": "Whether the checks ran to their end and passed.",

@@ -14,6 +14,8 @@ IS_INSTALLED = (_PACKAGE / "_bundle").is_dir()
 ROOT = _PACKAGE / "_bundle" if IS_INSTALLED else _PACKAGE.parent
 """The directory that contains runbook/, checks/, inventories/, docs/ and conftest.py."""
 
+REPLACE_STEPS = "test_replace_members.py"
+QUOTA_STEPS = "test_full_quota.py"
 SALVAGE_STEPS = "test_salvage.py"
 """The steps that back up the data before a replay. Without them there is no salvage."""
 

@@ -141,3 +141,14 @@ def _refusal(host: str, explanation: str, first_choice: str) -> Problem:
         f"The inventory sets `bump_revision: true`, but the revision cannot be bumped. {explanation}",
         f"{first_choice}Set `bump_revision: auto` under `etcd:`, and restart the clients that the result lists.",
     )
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseBump:
+    """A revision bump that edits the survivor's database, and so keeps the IDs. The field names are JSON keys."""
+
+    cluster_id: int
+    revision: int
+    """The survivor's revision when the bump was decided."""
+    bump: int
+    """The amount by which the revision is raised."""

@@ -12,10 +12,11 @@ from requorum.audit.plan_file import Basis
 from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.hosts.clients.registry import platforms_for
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.hosts.facts.without_member import emptied_hosts
 from requorum.hosts.plugin import early_changes, outcome, steps, survey
 from requorum.hosts.plugin import early_steps as early
+from requorum.hosts.plugin.plan_basis import basis_of
+from requorum.hosts.plugin.targets import targets
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
@@ -29,12 +30,11 @@ from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
-from requorum.plugin.plans.basis import basis_of
-from requorum.plugin.scheduling import selection
-from requorum.plugin.steps.definition import Step
+from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.untested_version import check_version
 from requorum.run.description import Descriptions
+from requorum.run.diagnosis import Diagnosis
 
 if TYPE_CHECKING:
     from requorum.run.cluster_status import ClusterStatus
@@ -43,6 +43,17 @@ if TYPE_CHECKING:
 class HostCluster(ManagedCluster[Run]):
     steps_folder = ""
     host_type = Host
+    site_roles = SiteRoles(
+        by_name=Role.__members__,
+        by_fixture={
+            "etcd": Role.REACHED,
+            "former": Role.REACHED,
+            "host": Role.INVENTORY,
+            "target": Role.INVENTORY,
+            "client": Role.INVENTORY,
+        },
+        default=Role.CONTROL_NODE,
+    )
 
     @classmethod
     def create_run(cls, mode: Mode, request: Request, inventory: Inventory, reports: Path) -> Run:
@@ -114,7 +125,7 @@ class HostCluster(ManagedCluster[Run]):
         return Descriptions(procedures.all, procedures.active, procedures.leading)
 
     def targets(self, step: Step) -> Sequence[object]:
-        return selection.targets(self.run, step)
+        return targets(self.run, step)
 
     def members_table(self) -> str:
         return survey.members_table(self.run)
@@ -128,7 +139,7 @@ class HostCluster(ManagedCluster[Run]):
         return hosts
 
     def status(self) -> ClusterStatus:
-        from requorum.run.cluster_status import cluster_status  # A recovery does not need it.
+        from requorum.hosts.survey.cluster_status import cluster_status  # A recovery does not need it.
 
         return cluster_status(self.run.inventory, self.run.reached.values(), self.run.current_diagnosis)
 

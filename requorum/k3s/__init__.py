@@ -1,1 +1,1 @@
-"""The servers of k3s and RKE2. Requorum diagnoses their etcd and prints commands, but changes nothing on them."""
+"""The deployment on the servers of k3s and RKE2, for which Requorum diagnoses etcd and prints commands, but changes nothing."""

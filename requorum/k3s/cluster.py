@@ -11,7 +11,6 @@ from requorum.audit.journal.records import DataState, HostSurveyed, MemberState,
 from requorum.audit.report import terms
 from requorum.common import invocation
 from requorum.common.request import Request
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.inventory import Inventory
 from requorum.k3s.api import ServerHost
 from requorum.k3s.run import K3sRun
@@ -25,6 +24,8 @@ from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import INSPECT_HOST
 from requorum.run.cluster_status import ClusterStatus
 from requorum.run.description import Description, Descriptions, Item
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.verdict import Verdict
 
 _RECORDED_STATES: dict[str, MemberState] = {
     "serving": "serving",

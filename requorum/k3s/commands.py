@@ -15,9 +15,10 @@ from dataclasses import dataclass
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
+from requorum.common.wording import command, lines
+from requorum.etcd.alarms import NOSPACE, can_keep_history, suggest_quota
+from requorum.etcd.api.member_names import member_names
 from requorum.etcd.versions import release_of
-from requorum.hosts.diagnosis.preflight.capacity import NOSPACE, can_keep_history, suggest_quota
-from requorum.hosts.diagnosis.wording import command, lines, member_names
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, RESET_DONE, Server, Survey, name_node
 from requorum.k3s.settings import QUOTA

@@ -14,10 +14,10 @@ from pathlib import Path
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, call, survey_servers
 from requorum.offline.backups.database_file import FileImage, has_checksum

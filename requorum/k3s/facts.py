@@ -14,19 +14,18 @@ from dataclasses import dataclass, field, replace
 from requorum.common.bundle import shell_script
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.threads import read_each
+from requorum.etcd.alarms import NOSPACE
+from requorum.etcd.api.responses import Api, parse_list, parse_status
 from requorum.etcd.config.values import parse_quota
 from requorum.etcd.storage.data_dir import Crash
-from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
-from requorum.hosts.facts.host import UnreachableHost
-from requorum.hosts.facts.state import service_log
-from requorum.hosts.facts.state.api import Api, parse_list, parse_status
-from requorum.hosts.survey.surveyor import as_unreachable
 from requorum.inventory import Inventory
 from requorum.k3s.settings import Settings, SettingsError, Token, read_settings
+from requorum.offline.logs.errors import CRASH_LINES, parse_crash
 from requorum.offline.salvage.inspection.member import Inspection
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.probes import ports
+from requorum.run.unknown import UnreachableHost, as_unreachable
 
 SETTLE_SECONDS = 20
 """How long a server that has just started gets to serve."""
@@ -267,8 +266,8 @@ def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Serv
     """Add the checksum of a serving member's keys, or the crash of one that does not answer."""
     directory = server.settings.server_dir
     if server.has_data and server.api.status is None and not server.api.error:
-        command = call("find_crash", directory, server.settings.unit, service_log.CRASH_LINES)
-        return replace(server, crash=service_log.parse_crash(remote.run(command).stdout))
+        command = call("find_crash", directory, server.settings.unit, CRASH_LINES)
+        return replace(server, crash=parse_crash(remote.run(command).stdout))
     peers = [peer for peer in servers if peer.is_serving and _identify_cluster(peer) == _identify_cluster(server)]
     if not server.is_serving or len(peers) == 1:
         return server

@@ -11,17 +11,17 @@ from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import size
+from requorum.common.wording import command, lines
+from requorum.etcd.api.responses import Member, denial_in
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.tls.clocks import check_offset
 from requorum.etcd.versions import release_of
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
-from requorum.hosts.diagnosis.wording import command, lines
-from requorum.hosts.facts.state.api import Member, denial_in
 from requorum.inventory import Inventory
 from requorum.k3s.commands import format_block
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey
 from requorum.k3s.histories import plan_command
+from requorum.remote.probes.space import SEGMENT
 
 _SAVED = "db/saved-open-files/member"
 

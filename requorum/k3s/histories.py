@@ -13,9 +13,9 @@ from requorum.common.consent import Consent, LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem, RefusalError
+from requorum.common.wording import command, lines
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import bootstrap_entries
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.k3s.copies import Copies, Copy, is_ahead_of_members
 from requorum.k3s.facts import Server, Survey
 from requorum.offline.salvage.inspection.histories import Histories, has_known_writes, is_newer

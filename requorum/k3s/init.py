@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.facts.state.api import Member
 from requorum.k3s.facts import Server
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote

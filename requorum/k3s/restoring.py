@@ -13,12 +13,12 @@ from requorum.common.consent import Consent, LossKind, flags_for
 from requorum.common.problems import Evidence, Problem, RefusalError
 from requorum.common.request import identity_arguments
 from requorum.common.text import plural
+from requorum.common.wording import command, lines
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.descent import Relation
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.histories import plan_command
 from requorum.k3s.work import Salvage

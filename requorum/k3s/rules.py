@@ -16,12 +16,12 @@ from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
+from requorum.common.wording import lines
+from requorum.etcd.alarms import CORRUPT, NOSPACE, can_keep_history
+from requorum.etcd.api.member_names import member_name
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of, with_known_urls
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE, can_keep_history
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.diagnosis.wording import lines, member_name
-from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory, match_host_name
 from requorum.k3s import findings, restoring
 from requorum.k3s.copies import Copies, Copy
@@ -30,7 +30,9 @@ from requorum.k3s.histories import Kept, choose_data, plan_command
 from requorum.k3s.restoring import Given
 from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.loss import Loss
+from requorum.run.verdict import Verdict
 
 Probe = Callable[[Sequence[str]], Mapping[str, Sequence[str]]]
 """Returns the given URLs that accept a connection, for each server that has tried them."""

@@ -10,8 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from requorum.common.problems import Problem, RefusalError
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.k3s.commands import Instructions, Stage
 from requorum.k3s.copies import Copies
 from requorum.k3s.facts import Survey, probe_peers, survey_servers
@@ -22,7 +20,9 @@ from requorum.k3s.work import Work
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import Remote
 from requorum.run.base_run import BaseRun
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.executor import Executor
+from requorum.run.roles import CONTROL_NODE
 
 
 class On(str, Enum):

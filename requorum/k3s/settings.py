@@ -22,9 +22,9 @@ from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.systemd import Service, specifiers_of
 from requorum.etcd.config.traced import plain
 from requorum.etcd.config.values import parse_quota
-from requorum.hosts.launchers.facts import config_files
 from requorum.remote import Remote
 from requorum.remote.probes.distributions import DISTRIBUTIONS, Distribution
+from requorum.remote.probes.files import PRINT_CONTENT, parse_files
 
 QUOTA = "quota-backend-bytes"
 _SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t": "token"}
@@ -207,8 +207,8 @@ def _read_unit(remote: Remote, unit: str) -> tuple[Service, Files]:
 
 def _read_files(remote: Remote, words: str) -> dict[str, str]:
     """Return the content of the files that some shell words name, in their order."""
-    loop = f'shopt -s extglob nullglob\nLC_ALL=C\nfor path in {words}; do print_file "$path"; done'
-    files = config_files.parse(remote.run(f"#: read the server's settings{config_files.PRINT_FILE}{loop}").stdout)
+    loop = f'shopt -s extglob nullglob\nLC_ALL=C\nfor path in {words}; do print_content "$path"; done'
+    files = parse_files(remote.run(f"#: read the server's settings\n{PRINT_CONTENT}{loop}").stdout)
     for path, reason in files.unreadable.items():
         raise SettingsError(f"{path} cannot be read: {reason}.")
     return dict(files.texts)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.common.problems import Problem
-from requorum.hosts.facts.state.api import Member
+from requorum.etcd.api.responses import Member
 from requorum.k3s.settings import Token
 
 

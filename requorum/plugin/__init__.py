@@ -1,4 +1,7 @@
-"""The pytest plugin: the step API, step ordering, command-line options and terminal output."""
+"""The pytest plugin: the step API, the order of steps, site steps, plans, the confirmation and the terminal's output.
+
+It reaches a deployment only through `ManagedCluster` and `RunHooks`.
+"""
 
 from requorum.run.verdict import Verdict
 

@@ -12,13 +12,12 @@ from pluggy import PluggyTeardownRaisedWarning
 
 from requorum.audit.journal.records import Mode
 from requorum.common import invocation
+from requorum.common.imports import quick_imports
 from requorum.common.request import Request
-from requorum.hosts.plugin.readiness import ReadinessRunner
-from requorum.hosts.recovery import locks
-from requorum.hosts.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
-from requorum.plugin.controller import WAL_KEY, WORKER_INPUT_KEY, Controller
+from requorum.plugin.cluster import implementation_for
+from requorum.plugin.controller import CACHES_KEY, WORKER_INPUT_KEY, Controller
 from requorum.plugin.output import progress_hooks
 from requorum.plugin.output.confirm import SiteSteps
 from requorum.plugin.plans import approval as plan_approval
@@ -28,7 +27,8 @@ from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
-from requorum.plugin.state import RUN, on_hosts
+from requorum.plugin.state import RUN
+from requorum.run.lock import share_lock
 
 NAME = "requorum-steps"
 _USUAL_MEMBERS = 5
@@ -37,6 +37,8 @@ _USUAL_MEMBERS = 5
 
 def start_controller(config: pytest.Config, mode: Mode, request: Request, inventory: Inventory) -> None:
     """Make this process lead a run. Raises UsageError."""
+    with quick_imports():
+        implementation_for(inventory)
     invocation.remember(request)
     plan_approval.load(config, request.plan_file, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
@@ -59,28 +61,33 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     signals.leave_hang_up_to_controller()
     progress_hooks.send_to_controller(config)
     # Safe to unpickle: our own controller has just sent it through a private pipe.
-    run = pickle.loads(pickled)
+    with quick_imports():  # This imports the run's deployment.
+        run = pickle.loads(pickled)
+        implementation_for(run.inventory)
     invocation.remember(run.request)
-    wal_cache.inherit(workerinput.pop(WAL_KEY))
+    hooks_of(run).inherit_caches(workerinput.pop(CACHES_KEY))
     alluredir.take_over(config)
     if run.changes:
-        locks.share_lock(run)
+        share_lock(run)
         hooks_of(run).begin_worker()
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
 
 
 def start_simulation(config: pytest.Config) -> None:
     """Take over the run that the parent process wants simulated."""
-    run = plan_simulation.receive(config)
+    with quick_imports():
+        run = plan_simulation.receive(config)
+        implementation_for(run.inventory)
     invocation.remember(run.request)
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
 
 
 def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:
     """Import the site's steps, if the inventory has any. Raises UsageError if they cannot be used."""
-    if not inventory.steps:
+    roles = implementation_for(inventory).site_roles
+    if not inventory.steps or roles is None:  # `create_run` refuses site steps where they cannot run.
         return None
-    sites = SiteCollection(config, mode, inventory.steps)
+    sites = SiteCollection(config, mode, inventory.steps, roles)
     sites.register_hooks(config)
     return sites
 
@@ -96,7 +103,7 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
         steps.run.local_state.put(SiteSteps(step for site in sites.sites for step in site.steps.values()))
         config.pluginmanager.register(sites)
         config.pluginmanager.register(AllureRecorder(steps.run))
-    config.pluginmanager.register(ReadinessRunner(on_hosts(steps.run)))
+    hooks_of(steps.run).register_plugins(config)
     barriers.install(
         config,
         steps.place_of,

@@ -15,23 +15,18 @@ from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
 from requorum.common.request import Request
 from requorum.common.text import plural
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.inventory import Inventory
+from requorum.plugin.deployments import IMPLEMENTATIONS
 from requorum.plugin.output.screen import Write
-from requorum.plugin.steps.definition import Step
+from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
+from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
 from requorum.run.description import Descriptions, SomeRun_co
+from requorum.run.diagnosis import Diagnosis
 
 if TYPE_CHECKING:
     from requorum.run.cluster_status import ClusterStatus
-
-IMPLEMENTATIONS = {
-    "hosts": "requorum.hosts.cluster:HostCluster",
-    "statefulset": "requorum.statefulset.cluster:StatefulSetCluster",
-    "k3s": "requorum.k3s.cluster:K3sCluster",
-}
-"""By the kind of the inventory. A run imports only its own."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +46,8 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
     """Where its steps are, relative to runbook/ and to checks/."""
     host_type: ClassVar[type[Any]]
     """The class of the `host` fixture, which is made from the run and a name."""
+    site_roles: ClassVar[SiteRoles | None] = None
+    """None if a site cannot add steps to this kind of cluster."""
 
     def __init__(self, run: SomeRun_co) -> None:
         self.run = run
@@ -148,3 +145,7 @@ def implementation_for(inventory: Inventory) -> type[ManagedCluster[BaseRun]]:
 def cluster_of(run: BaseRun) -> ManagedCluster[BaseRun]:
     """Return the cluster of a run."""
     return implementation_for(run.inventory)(run)
+
+
+class EarlyChangeError(AdvisedError):
+    """A change that comes before the steps has failed on some host."""

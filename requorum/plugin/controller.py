@@ -14,15 +14,10 @@ from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
 from requorum.common.request import Request
 from requorum.common.text import visible
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.plugin.early_changes import EarlyChangeError
-from requorum.hosts.procedures import inspection
-from requorum.hosts.recovery import locks
-from requorum.hosts.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.plugin import options, passwords, signals
-from requorum.plugin.cluster import Console, implementation_for
+from requorum.plugin.cluster import Console, EarlyChangeError, implementation_for
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
@@ -45,11 +40,13 @@ from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
 from requorum.run.base_run import BaseRun
 from requorum.run.description import Description
+from requorum.run.diagnosis import SETTLE_SECONDS, Diagnosis
+from requorum.run.lock import take_lock
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
 
-WORKER_INPUT_KEY, WAL_KEY = "requorum_run", "requorum_wal"
+WORKER_INPUT_KEY, CACHES_KEY = "requorum_run", "requorum_wal"
 """The keys under which xdist passes the run and the fetched WAL segments to a worker."""
 LOCK_SECONDS = 180.0
 """How long to wait for the workers of a killed run.
@@ -150,7 +147,7 @@ class Controller(StepRunner):
         may_change = run.changes and not self._config.option.collectonly
         run.begin()
         if may_change:
-            locks.take_lock(run, seconds=LOCK_SECONDS)
+            take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
         if self._config.option.collectonly:
             surveyed = "pods" if run.inventory.kind == "statefulset" else "hosts"
@@ -219,7 +216,7 @@ class Controller(StepRunner):
     def pytest_configure_node(self, node: WorkerController) -> None:
         """Pass the run, its WAL segments and the logins to each worker: only the controller surveys and prompts."""
         node.workerinput[WORKER_INPUT_KEY] = pickle.dumps(self.run)
-        node.workerinput[WAL_KEY] = wal_cache.export()
+        node.workerinput[CACHES_KEY] = hooks_of(self.run).export_caches()
         node.workerinput[passwords.WORKER_INPUT_KEY] = passwords.export()
 
     # During the steps
@@ -331,7 +328,7 @@ class Controller(StepRunner):
 
     def _final_diagnosis(self, *, wait_for_election: bool) -> Diagnosis | None:
         """Survey again and return the diagnosis, or None if that fails or is interrupted."""
-        deadline = time.monotonic() + (inspection.SETTLE_SECONDS if wait_for_election else 0)
+        deadline = time.monotonic() + (SETTLE_SECONDS if wait_for_election else 0)
         try:
             with reporting_progress(self.run, self._write, self._status), loading_renderers():
                 while True:

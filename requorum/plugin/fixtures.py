@@ -6,28 +6,8 @@ from pkgutil import resolve_name
 
 import pytest
 
+from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
 from requorum.plugin.state import current_run
-
-OF_A_HOST = {
-    "etcd": "requorum.hosts.recovery.fixtures.cluster:EtcdMember",
-    "client": "requorum.hosts.recovery.fixtures.client_host:ClientHost",
-    "former": "requorum.hosts.recovery.fixtures.baseline:HostBaseline",
-}
-"""The fixtures that are made from the run and a host's name, each with its class."""
-
-OF_THE_RUN = {
-    "cluster": "requorum.hosts.recovery.fixtures.cluster:Cluster",
-    "former_clients": "requorum.hosts.recovery.fixtures.baseline:ClientBaselines",
-    "authority": "requorum.hosts.procedures.registry:Authority",
-    "v2": "requorum.hosts.procedures.registry:V2Store",
-    "ansible": "requorum.hosts.clients.ansible.fixture:AnsibleGroup",
-    "control_plane": "requorum.hosts.clients.kubernetes.fixture:ControlPlane",
-    "flannel": "requorum.hosts.clients.flannel.fixture:FlannelHosts",
-    "statefulset": "requorum.statefulset.fixture:StatefulSet",
-    "servers": "requorum.k3s.api:Servers",
-    "masters": "requorum.hosts.clients.openshift.fixture:Masters",
-}
-"""The fixtures that are made from the run alone."""
 
 
 @pytest.fixture

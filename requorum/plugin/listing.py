@@ -20,13 +20,13 @@ from pathlib import Path
 import pytest
 
 from requorum.common.text import visible
-from requorum.hosts.recovery.roles import LocalRole
 from requorum.plugin import ABORT, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.scheduling.runner import host_of, step_id, step_of, title_of
 from requorum.plugin.site.nodes import site_of
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
+from requorum.run.roles import LocalRole
 
 _WIDTH = 120
 _MAX_TITLE_WIDTH = 56

@@ -345,14 +345,10 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
-    from requorum.hosts.procedures.registry import REPAIRS
-
-    asked = {"replace": replace, "quota": quota}  # These repairs have the names of their flags.
-    for repair in REPAIRS:
-        if asked.get(repair.name) and not repair.is_available():
-            raise DecisionError(
-                f"--{repair.name} needs runbook/{repair.steps_file}, which is missing. Update your copy of the runbook."
-            )
+    repairs = (("--replace", replace, bundle.REPLACE_STEPS), ("--quota", quota, bundle.QUOTA_STEPS))
+    for flag, value, file in repairs:
+        if value and not bundle.has_steps(file):
+            raise DecisionError(f"{flag} needs runbook/{file}, which is missing. Update your copy of the runbook.")
 
 
 def _host_names(config: pytest.Config, flag: str) -> tuple[str, ...]:

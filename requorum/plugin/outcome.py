@@ -19,12 +19,13 @@ from requorum.audit.journal.records import (
 )
 from requorum.common.problems import BUG_REPORT
 from requorum.common.text import plural, title_of
-from requorum.hosts.diagnosis.health import NO_CERTIFICATES
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.etcd.tls.certificates import NO_CERTIFICATES
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import unique
 from requorum.plugin.run_hooks import hooks_of
 from requorum.run.base_run import BaseRun
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.verdict import Verdict
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 

@@ -7,18 +7,19 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.plugin.deployments import RUN_HOOKS
 from requorum.plugin.output.screen import Write
 from requorum.plugin.steps.definition import Step
 from requorum.run.base_run import BaseRun
 from requorum.run.description import Item
-
-IMPLEMENTATIONS = {"hosts": "requorum.hosts.plugin.run_hooks:HostRunHooks"}
-"""By the kind of the inventory. Any other kind gets the defaults."""
+from requorum.run.diagnosis import Diagnosis
 
 
 class RunHooks:
     """The default hooks, which add nothing."""
+
+    def register_plugins(self, config: pytest.Config) -> None:
+        """Register any further plugins, in each process of the run."""
 
     def run_early_steps(self, config: pytest.Config) -> bool:
         """Run any steps that precede the confirmation, and return whether they have passed."""
@@ -31,8 +32,19 @@ class RunHooks:
         """Bring the run up to date before a step. Return why the step does not apply to its host, if that is so."""
         return ""
 
+    def prepare_site_test(self, host: str) -> str:
+        """Bring the run up to date before a site's test. Return why it cannot run on its host, if that is so."""
+        return ""
+
     def end_steps(self, write: Write) -> None:
         """Finish that work."""
+
+    def export_caches(self) -> bytes:
+        """Return what the controller has read and a worker need not read again."""
+        return b""
+
+    def inherit_caches(self, exported: bytes) -> None:
+        """Take over the result of `export_caches`, in a worker."""
 
     def begin_worker(self) -> None:
         """Prepare a worker of a run that changes the cluster."""
@@ -71,7 +83,7 @@ class RunHooks:
 
 def hooks_of(run: BaseRun) -> RunHooks:
     """Return the hooks of a run."""
-    implementation = IMPLEMENTATIONS.get(run.inventory.kind)
+    implementation = RUN_HOOKS.get(run.inventory.kind)
     if implementation is None:
         return RunHooks()
     hooks: RunHooks = resolve_name(implementation)(run)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import cast
+import sys
 
 import pytest
 
-from requorum.hosts.recovery.run import Run
+from requorum import _compat
 from requorum.run.base_run import BaseRun
 
 RUN = pytest.StashKey[BaseRun]()
@@ -20,11 +20,4 @@ def current_run(config: pytest.Config) -> BaseRun:
     return run
 
 
-def on_hosts(run: BaseRun) -> Run:
-    """Return a run for code that only a run on hosts can reach, such as their steps."""
-    return cast(Run, run)
-
-
-def run_of(config: pytest.Config) -> Run:
-    """Return the current run on hosts. Raises UsageError if Requorum is not active."""
-    return on_hosts(current_run(config))
+_compat.add_run_of(sys.modules[__name__])

@@ -22,14 +22,15 @@ from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode, Pro
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.common.request import Request
 from requorum.etcd.bump import Bump
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.recovery.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.inventory import Inventory
 from requorum.inventory.ssh_config import current_user
 from requorum.remote import CommandEnded
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
+from requorum.run.deferred import NEEDS_LOST_QUORUM, DeferredError
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.executor import Executor
+from requorum.run.verdict import Verdict
 
 T = TypeVar("T")
 SomeRun = TypeVar("SomeRun", bound="BaseRun")
@@ -37,7 +38,7 @@ NAME_FORMAT = "%Y%m%dT%H%M%SZ"
 
 
 class ByType:
-    """Holds at most one value of each type, for procedures and platforms whose types the engine does not know."""
+    """Holds at most one value of each type, for procedures and platforms whose types the run does not know."""
 
     def __init__(self) -> None:
         self.by_type: dict[type, Any] = {}

@@ -9,12 +9,10 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from requorum.hosts.diagnosis.preflight.capacity import database_bytes, quota_bytes
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.certificates import Certificates
+from requorum.etcd.tls.certificates import Certificates
 from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import backups_location, open_backups
+from requorum.run.diagnosis import Diagnosis
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,34 +36,11 @@ class ClusterStatus:
     """When the newest backup was taken, in seconds since the epoch."""
 
 
-def cluster_status(inventory: Inventory, reached: Collection[HostFacts], diagnosis: Diagnosis) -> ClusterStatus:
-    """Return the status from a survey and the control node's backups. No host is contacted."""
-    sizes = [(database_bytes(f), quota_bytes(f)) for f in reached if f.api.status or (f.data and f.data.db)]
-    fullest = max(sizes, key=lambda one: (one[0] / one[1] if one[1] else 0, one[0])) if sizes else (None, None)
-    expiries = [(end, facts.machine.clock) for facts in reached for end in _certificate_expiries(facts)]
+def status_without_members(inventory: Inventory, diagnosis: Diagnosis) -> ClusterStatus:
+    """Return the verdict and the age of the newest backup. A deployment adds the figures of its members."""
     taken_at = _backup_time(inventory)
-    return ClusterStatus(
-        verdict=diagnosis.verdict.value,
-        tolerated_failures=_tolerated_failures([facts for facts in reached if facts.name in diagnosis.members]),
-        database_bytes=fullest[0],
-        quota_bytes=fullest[1],
-        certificate_seconds=min((end - now for end, now in expiries), default=None),
-        backup_seconds=None if taken_at is None else time.time() - taken_at,
-        certificate_expires_at=min((end for end, _ in expiries), default=None),
-        backup_taken_at=taken_at,
-    )
-
-
-def _tolerated_failures(members: Collection[HostFacts]) -> int | None:
-    healthy = [facts.api for facts in members if facts.api.is_healthy]
-    ids = {api.status.member_id for api in healthy if api.status}
-    lists = [api.members for api in healthy if api.members]
-    return min((max(0, len(ids & {voter.id for voter in one.voters}) - one.quorum) for one in lists), default=None)
-
-
-def _certificate_expiries(facts: HostFacts) -> Iterator[int]:
-    clients = [pem for _, pem in facts.ca.kubeadm.clients] if facts.ca.kubeadm else []
-    return list_expiries(facts.certificates, facts.machine.clock, clients)
+    age = None if taken_at is None else time.time() - taken_at
+    return ClusterStatus(verdict=diagnosis.verdict.value, backup_seconds=age, backup_taken_at=taken_at)
 
 
 def list_expiries(certificates: Certificates, now: float, clients: Collection[bytes] = ()) -> Iterator[int]:

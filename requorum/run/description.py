@@ -8,13 +8,25 @@ from typing import Generic, NamedTuple, TypeVar
 
 from requorum.audit.journal.records import Record
 from requorum.audit.report.terms import Terms
-from requorum.hosts.diagnosis.rollback import RollbackPlan
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.run.base_run import BaseRun
+from requorum.run.diagnosis import Diagnosis, RollbackPlan
+from requorum.run.verdict import Verdict
 
 Item = tuple[str, str]
 """A label and its text. An item without a label is a paragraph of its own."""
 SomeRun_co = TypeVar("SomeRun_co", bound=BaseRun, covariant=True)
+
+COMPANIONS = "Programs"
+"""The label of the item. Programs come and go, so it is not binding."""
+
+PROTECTION = "Protect"
+"""The label of what keeps another cluster away from the survivor. It depends on which of them is running at the moment."""
+TAKEN, REVISION = "Taken", "Revision"
+"""The labels of a snapshot's age and of the bump. Their numbers can grow."""
+REASON = "Reason"
+"""The label of why a host is left out. It may have a number that changes, such as the free space."""
+NOT_BINDING = (COMPANIONS, PROTECTION, TAKEN, REVISION, REASON)
+"""The labels of the items that may change without voiding a confirmation."""
 
 
 class Description(ABC, Generic[SomeRun_co]):

@@ -19,14 +19,14 @@ from requorum.common import invocation
 from requorum.common.consent import LossKind
 from requorum.common.parsing.utf8 import escape
 from requorum.common.text import plural, size
-from requorum.hosts.diagnosis.wording import command, lines
-from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.common.wording import command, lines
 from requorum.offline.backups.format import SavedFile
 from requorum.offline.local_disk import measure_locally
 from requorum.offline.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
 from requorum.offline.salvage.reading.source import Source, open_remains, open_source
 from requorum.remote.atomic_file import atomic_file
 from requorum.run.base_run import BaseRun
+from requorum.run.roles import CONTROL_NODE
 
 KEYS_IN_REPORT = 200
 """How many keys of each kind the journal and the report have. The file has all of them."""

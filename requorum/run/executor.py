@@ -9,25 +9,22 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import wait
 from contextvars import copy_context
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TypeVar
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ProbeWritten
 from requorum.common.threads import start_daemon
-from requorum.hosts.changes.base import Change, ChangeFailedError, ClientChange, Shell, describe_failure
-from requorum.hosts.changes.files import RemoveFile, WriteFile
-from requorum.hosts.facts.client_host import ClientHostFacts
-from requorum.hosts.facts.host import HostFacts
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
 from requorum.remote.recording import recorded_command
 from requorum.remote.testinfra import run_for_step
+from requorum.run.change import Change, ChangeFailedError, Shell, describe_failure
 
 _Reply = TypeVar("_Reply")
 
 
 @dataclass(frozen=True)
-class RunCommand(ClientChange):
+class RunCommand(Change[Shell]):
     """Run a command as it is. Its effect is unknown, so it is never already applied and a plan simulates nothing."""
 
     command: str
@@ -40,11 +37,11 @@ class RunCommand(ClientChange):
     def describe(self) -> str:
         return recorded_command(self.command)
 
-    def test(self) -> str:
-        return "false"
-
-    def act(self) -> str:
-        return self.command
+    def do(self, shell: Shell) -> bool:
+        result = self.send(shell)
+        if result.exit != 0:
+            raise ChangeFailedError(describe_failure(result))
+        return True
 
     def send(self, shell: Shell) -> Result:
         """Run the command once, and return its result whatever the exit code. Raises any error of the connection."""
@@ -65,16 +62,11 @@ class ChangeStoppedError(Exception):
         self.change, self.found = change, found
 
 
-@dataclass
 class Model:
-    """The simulated state of all hosts, to which `--plan` applies its changes."""
+    """The state to which `--plan` applies its changes. This one keeps none, so the changes are only listed."""
 
-    facts: dict[str, HostFacts]
-    """The etcd hosts."""
-    written: dict[str, str | None] = field(default_factory=dict)
-    """The files on the control node, by path; None for a removed file."""
-    client_hosts: dict[str, ClientHostFacts] = field(default_factory=dict)
-    """The client-only hosts."""
+    def apply(self, change: Change) -> None:
+        """Simulate a change."""
 
 
 class Executor:
@@ -192,16 +184,7 @@ class Executor:
         )
 
     def _simulate(self, change: Change, model: Model) -> None:
-        if change.host in model.facts:
-            model.facts[change.host] = change.after(model.facts[change.host])
-        elif change.host in model.client_hosts:
-            if not isinstance(change, ClientChange):
-                raise RuntimeError(f"{change.host} does not run etcd, but this change needs it: {change.describe()}")
-            model.client_hosts[change.host] = change.after(model.client_hosts[change.host])
-        elif isinstance(change, WriteFile):
-            model.written[change.path] = change.content
-        elif isinstance(change, RemoveFile):
-            model.written[change.path] = None
+        model.apply(change)
         self._record_outcome(change, "planned")
 
     def _execute(self, change: Change) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 
 
 class Unread(Enum):

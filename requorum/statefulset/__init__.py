@@ -1,1 +1,1 @@
-"""Operate etcd in a Kubernetes StatefulSet, through kubectl and with a namespaced Role."""
+"""The deployment in a Kubernetes StatefulSet, which Requorum reaches through kubectl and with a namespaced Role."""

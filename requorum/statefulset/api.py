@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 
 from requorum.etcd.api.member_names import check_unique_names
-from requorum.hosts.diagnosis.health import CERTIFICATE_DAYS
-from requorum.hosts.procedures.backup.verification import read_saved_snapshot
+from requorum.etcd.tls.certificates import CERTIFICATE_DAYS
+from requorum.offline.backups.snapshot_file import read_saved_snapshot
 from requorum.plugin import ABORT, ACTS, ALWAYS, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step

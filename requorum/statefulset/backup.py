@@ -12,15 +12,15 @@ from requorum.audit.journal.records import CommandRan
 from requorum.common.parsing.backup_names import SNAPSHOT
 from requorum.common.problems import Problem
 from requorum.common.times import parse_time
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT
-from requorum.hosts.procedures.backup.procedure import NoBackupError, require_local_room
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.offline.backups.format import JOURNAL, Backup, Manifest, SavedFile
 from requorum.offline.backups.staging import Staging
 from requorum.remote import CommandEnded, RemoteError
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.lineage import find_predecessors
+from requorum.run.backup.procedure import NoBackupError, require_local_room
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
 from requorum.statefulset.access.service_account import prefer_service_account

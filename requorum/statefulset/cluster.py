@@ -10,8 +10,7 @@ from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
 from requorum.common import invocation
 from requorum.common.request import Request
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.inventory import Inventory
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.plugin.cluster import Console, ManagedCluster
@@ -23,8 +22,9 @@ from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import INSPECT_HOST
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
-from requorum.run.cluster_status import ClusterStatus, cluster_status, list_expiries
+from requorum.run.cluster_status import ClusterStatus, list_expiries, status_without_members
 from requorum.run.description import Descriptions
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.earlier_runs import outline_earlier_runs
 from requorum.statefulset.access.lock import ABANDONED_SECONDS, LockState
 from requorum.statefulset.access.permissions import TO_CHECK, TO_READ_DATA, TO_RECOVER, require_access
@@ -143,7 +143,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
         return members
 
     def status(self) -> ClusterStatus:
-        status = cluster_status(self.run.inventory, (), self.run.current_diagnosis)
+        status = status_without_members(self.run.inventory, self.run.current_diagnosis)
         for certificates in self.run.certificates.values():
             now = certificates.time.timestamp()
             for end in list_expiries(certificates.read, now):

@@ -9,15 +9,15 @@ from dataclasses import replace
 
 from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, StoreMeasured, VerdictGiven
 from requorum.common.problems import Problem, RefusalError
+from requorum.common.wording import lines
+from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.etcd.bump import Bump
 from requorum.etcd.config.values import LOCAL_PEER_URL
-from requorum.hosts.diagnosis.bump import BumpPlan
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.hosts.diagnosis.preflight.space import Place, check_room
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.diagnosis.wording import lines
 from requorum.inventory.decisions import resolve_decisions
 from requorum.offline.local_disk import measure_locally
+from requorum.remote.probes.space import Place, check_room
+from requorum.run.diagnosis import BumpPlan, Diagnosis
+from requorum.run.verdict import Verdict
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pod_files import survey_certificates
 from requorum.statefulset.backup import compare_with_backups

@@ -9,7 +9,7 @@ from functools import partial
 from requorum.common import progress
 from requorum.common.problems import Problem, RefusalError
 from requorum.common.threads import map_concurrently
-from requorum.hosts.facts.shell import PROBE
+from requorum.etcd.api.client import PROBE
 from requorum.offline.salvage.inspection.space import advise_on_writers
 from requorum.plugin.steps.assertions import require
 from requorum.remote.testinfra import TestinfraHost

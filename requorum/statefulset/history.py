@@ -7,14 +7,14 @@ from contextlib import ExitStack, closing
 
 from requorum.common.problems import RefusalError, refuse_if
 from requorum.common.request import Request
-from requorum.hosts.facts.host import UnreachableHost
-from requorum.hosts.procedures.restore.salvage.history import History, explain_no_revision
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.choice import Choice, choose_history
 from requorum.offline.salvage.paths import PathProvider
 from requorum.offline.salvage.sources import Sources
 from requorum.remote import temp_directory
+from requorum.run.history import History, explain_no_revision
+from requorum.run.unknown import UnreachableHost
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
 from requorum.statefulset.access.session import Session

@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 
 from requorum.common import invocation
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.common.wording import command, lines
 from requorum.inventory import new_file as output
 from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.inventory.statefulset import Observed, Target, is_object_name

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from requorum.etcd.versions import capabilities
-from requorum.hosts.changes.base import Change
-from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.run.change import Change
+from requorum.run.roles import CONTROL_NODE
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.changes.fence import SetRange, WithdrawPod
 from requorum.statefulset.changes.files import (

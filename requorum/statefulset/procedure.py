@@ -11,14 +11,13 @@ from requorum.audit.report import terms
 from requorum.audit.report.terms import Terms
 from requorum.common import invocation
 from requorum.common.text import plural
+from requorum.common.wording import lines
 from requorum.etcd.snapshot import LATEST
-from requorum.hosts.diagnosis.rollback import RollbackPlan
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.diagnosis.wording import lines
-from requorum.hosts.procedures.repair import REPAIR_ROLE
-from requorum.plugin.plans.basis import REJOINS
 from requorum.run.description import Description, Item
+from requorum.run.diagnosis import RollbackPlan
 from requorum.run.patroni.rules import make_plan
+from requorum.run.roles import REJOINS, REPAIR_ROLE
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.rules.abort import is_past_no_return
 from requorum.statefulset.rules.fence import describe_fence

@@ -7,13 +7,13 @@ from functools import cached_property
 from itertools import combinations
 
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Hash
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.hosts.facts.host import MissingFactError
-from requorum.hosts.facts.state.api import Hash
 from requorum.offline.backups.snapshot_file import SnapshotError, read_users
 from requorum.offline.salvage.compaction import compact_snapshot
 from requorum.plugin.steps.step import note
 from requorum.remote import temp_directory
+from requorum.run.unknown import MissingFactError
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.copies import Copies

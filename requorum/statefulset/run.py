@@ -13,13 +13,13 @@ from typing import Any
 from requorum.common.consent import LossKind
 from requorum.common.request import UndeleteRequest
 from requorum.etcd.snapshot import Snapshot
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.remote import temp_directory
+from requorum.remote.probes.space import SEGMENT
 from requorum.run.base_run import BaseRun
 from requorum.run.executor import Executor, Model
+from requorum.run.roles import CONTROL_NODE
+from requorum.run.verdict import Verdict
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.permissions import Permission
@@ -150,7 +150,7 @@ class StatefulSetRun(BaseRun):
     def executor(self, step: str) -> Executor:
         self.prepare_session()
         shells = {name: MemberShell(self.session, name) for name in (CONTROL_NODE, *self.inventory.pods)}
-        model = Model({}) if self.mode == "plan" else None
+        model = Model() if self.mode == "plan" else None
         return Executor(shells, self.journal, step, model=model, alive=self.has_controller)
 
     @property

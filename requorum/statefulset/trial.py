@@ -8,7 +8,7 @@ from functools import partial
 
 from requorum.common.problems import Problem
 from requorum.common.threads import read_each
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.common.wording import command, lines
 from requorum.remote import RemoteError
 from requorum.statefulset.access import admission
 from requorum.statefulset.access.kubectl import PodRefusedError

@@ -43,9 +43,10 @@ import testinfra.host
 from requorum.common.imports import quick_imports
 
 with quick_imports():
-    from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+    from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+    from requorum.run.verdict import Verdict
     from requorum.run.loss import Loss
-    from requorum.run.executor import Model
+    from requorum.hosts.changes.model import HostModel
     from requorum.hosts.recovery.fixtures.cluster import Cluster
     from requorum.remote import testinfra_host
     from requorum.hosts.recovery.run import Run
@@ -54,8 +55,8 @@ with quick_imports():
     from requorum.hosts.cluster import HostCluster
     from requorum.common.problems import Problem
     from requorum.hosts.procedures import inspection
-    from requorum.plugin.state import run_of
-    from requorum.hosts.diagnosis.rollback import RollbackPlan
+    from requorum.plugin.state import current_run
+    from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"
@@ -66,9 +67,9 @@ REMEDY = "Mount the data volume on b:\\nmount -o ro,noatime /dev/mapper/a-volume
 
 def fake_survey(run, **_):
     verdict = Verdict(os.environ.get("VERDICT", "lost"))
-    run.model = Model(dict.fromkeys("abc")) if run.mode == "plan" else None
+    run.model = HostModel(dict.fromkeys("abc")) if run.mode == "plan" else None
     run.survey, run.recovery = {}, run.name
-    run.diagnosis = Diagnosis(
+    run.diagnosis = HostDiagnosis(
         verdict, ("The test sets this verdict.",), survivor="a", possible_loss=Loss("None."),
         members=("a",), others=("b", "c"),
         joiners=("b", "c"),
@@ -77,24 +78,24 @@ def fake_survey(run, **_):
     undo, end = faults.get("undo", ""), time.monotonic() + 20
     if faults.get("survey") == "problem":
         problem = Problem("too-few-hosts", "b", "Its data directory could not be read.", REMEDY)
-        run.diagnosis = Diagnosis(
+        run.diagnosis = HostDiagnosis(
             Verdict.UNPROVEN, ("Only a was inspected in full.", problem.headline), (problem.remedy,), may_continue=False,
             problems=(problem,),
         )
     if faults.get("survey") == "shared remedy":
         problems = [Problem("host-unreachable", host, "It is unreachable.", "Bring the host up, then rerun.") for host in "bc"]
-        run.diagnosis = Diagnosis(Verdict.UNPROVEN, ()).refused(problems)
+        run.diagnosis = HostDiagnosis(Verdict.UNPROVEN, ()).refused(problems)
     PENDING["b"] = PendingRead(what="facts", since=time.monotonic())
     while faults.get("survey") == "wait" and not (HERE / "go").exists() and time.monotonic() < end:
         time.sleep(0.01)
     PENDING.clear()
     if run.mode == "abort":
-        plan = RollbackPlan(
+        plan = HostRollbackPlan(
             "r1", "a", "ada@desk", ("a", "b"), ("a: etcd is started", "b: the fence is lifted"),
             (Problem("abort-too-late", "", "The point of no return has passed.", "Finish the recovery instead."),)
             if undo == "problem" else (),
         )
-        run.diagnosis = run.diagnosis.with_plan(RollbackPlan() if undo == "nothing" else plan)
+        run.diagnosis = run.diagnosis.with_plan(HostRollbackPlan() if undo == "nothing" else plan)
 
 
 if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):
@@ -110,7 +111,7 @@ Cluster.diagnose_again = lambda cluster, afresh=(): replace(
 
 @pytest.fixture
 def host(request: pytest.FixtureRequest, target: str) -> testinfra.host.Host:
-    return testinfra_host(run_of(request.config).remotes[target])
+    return testinfra_host(current_run(request.config).remotes[target])
 """
 
 STEPS = """
@@ -120,7 +121,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.hosts.changes import Change, ChangeFailedError
+from requorum.run.change import Change, ChangeFailedError
 from requorum.remote import ConnectionLostError
 from requorum.api import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
 

@@ -118,7 +118,7 @@ registry.FOLLOW_UPS.remove(registry.add_patroni)
 locks.lock_hosts = lambda run, reached: None
 LoginCheck.run = lambda check: (False, [])
 Remote._connected, Remote.run = never_connect, lambda remote, script, **options: Result(script, 0, "", "", 0)
-Cluster.diagnose_again = lambda cluster, afresh=(): Diagnosis(Verdict.HEALTHY, (), members=builders.names(0, 1, 2))
+Cluster.diagnose_again = lambda cluster, afresh=(): HostDiagnosis(Verdict.HEALTHY, (), members=builders.names(0, 1, 2))
 """
 
 

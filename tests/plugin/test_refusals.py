@@ -24,7 +24,6 @@ from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.clients.patroni import fixture as patroni
 from requorum.remote import Remote, Result
-from tests.plugin.test_refusals import OUTAGES, TYPED
 from tests.unit.builders import survey
 
 OUTAGE = os.environ["VERDICT"]

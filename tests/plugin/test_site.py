@@ -18,7 +18,7 @@ from tests.plugin.small_project import ORDER, Project
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
 
 FAKE_HOSTS = """
-from requorum.hosts.facts.host import UnreachableHost
+from requorum.run.unknown import UnreachableHost
 from requorum.remote import LocalRunner, Remote
 
 

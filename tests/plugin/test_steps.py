@@ -13,14 +13,15 @@ import pytest
 
 from requorum.api import Problem, action, note, note_each, postcondition, precondition
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
-from requorum.hosts.changes import ScriptChange
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.changes.base import ScriptChange
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import load
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
 from requorum.run.executor import Executor
+from requorum.run.verdict import Verdict
 from tests.plugin.small_project import ORDER, Project
 
 LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) +\d+  (\S+|control node): \S.*")
@@ -60,7 +61,7 @@ def begin(tmp_path: Path) -> Iterator[Callable[[Mode], StepContext]]:
     Touch.applied = 0
 
     def step(mode: Mode) -> StepContext:
-        found = Diagnosis(Verdict.LOST, ("as the test says",), survivor="a")
+        found = HostDiagnosis(Verdict.LOST, ("as the test says",), survivor="a")
         run = Run(mode, load(file), tmp_path, "run", "op@here", os.getpid(), (), {}, diagnosis=found)
         at = StepContext(run, "test_x[a]", "a")
         set_current_step(at)

@@ -41,13 +41,13 @@ from typing import Any
 
 import pytest
 
-from requorum.hosts.changes import Change
 from requorum.hosts.recovery.backups.fetch import BackgroundFetch
 from requorum.hosts.recovery.run import Run
-from requorum.plugin.state import run_of
+from requorum.plugin.state import current_run
 from requorum.remote import client as sending
 from requorum.remote.channel import Marked, SessionLostError
 from requorum.remote.client import Remote
+from requorum.run.change import Change
 from requorum.run.executor import Executor
 
 MEET_SECONDS = 120.0
@@ -65,7 +65,7 @@ _watched = threading.local()
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> Iterator[None]:
-    _runs[:] = [run_of(session.config)]  # the read-only steps run before the confirmation, within this hook
+    _runs[:] = [current_run(session.config)]  # the read-only steps run before the confirmation, within this hook
     return (yield)
 
 

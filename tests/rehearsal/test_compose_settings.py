@@ -13,9 +13,9 @@ from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.launchers.containers import compose_state
 from requorum.hosts.launchers.facts import compose_settings, config_files
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
 from requorum.inventory import load
+from requorum.remote.probes.files import Files, parse_files
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
@@ -34,7 +34,7 @@ def lab(labs: Labs) -> Lab:
 
 
 def ask(lab: Lab, command: str) -> Files:
-    return config_files.parse(lab.run(HOST, f"bash -c {shlex.quote(command)}").stdout)
+    return parse_files(lab.run(HOST, f"bash -c {shlex.quote(command)}").stdout)
 
 
 def write(lab: Lab, texts: Mapping[str, str]) -> None:

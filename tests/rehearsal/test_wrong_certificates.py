@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 
 from lab import Lab, wait
 from lab.writer import Write, Writer
-from requorum.hosts.facts.pki.ca import is_valid
-from requorum.hosts.facts.pki.certificates import names_in
+from requorum.etcd.tls.certificates import names_in
+from requorum.etcd.tls.pem import is_valid
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import reissue_certificates, stop
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create

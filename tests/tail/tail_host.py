@@ -13,7 +13,6 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.replayed import PendingWrites
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.changes.wal import CommitWal, VerifyOnCopy
 from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.hosts.facts.host import HostFacts
@@ -22,6 +21,7 @@ from requorum.hosts.operations.etcd import commit_wal
 from requorum.hosts.survey.member_data import compute_expected_state, predict_keys, read_data
 from requorum.remote import RemoteError
 from requorum.remote.watch import with_watch
+from requorum.run.change import ChangeFailedError
 from tests.tail.tail_cluster import Etcd
 from tests.unit.builders import conf, facts
 from tests.unit.local_shell import StreamsByFetch

@@ -10,12 +10,11 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.audit.journal.file import Journal
+from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import parse_keys
-from requorum.hosts.changes.base import ChangeFailedError
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import parse_forced_copy
-from requorum.hosts.facts.marker import DatabaseBump
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.bump import changes as bump
 from requorum.hosts.survey.authentication import LoginCheck
@@ -24,6 +23,8 @@ from requorum.hosts.survey.comparisons.hashes import DatabaseFile, has_hashes_of
 from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
 from requorum.inventory import EtcdAuth
 from requorum.offline.backups.key_store import SnapshotStore
+from requorum.run.change import ChangeFailedError
+from requorum.run.verdict import Verdict
 from tests.tail import tail_host
 from tests.tail.members import BUMP, KEYS, FakeRemote, ctl, everything, put
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
@@ -162,7 +163,7 @@ def test_report_of_a_discarded_copy_causes_no_differences(etcds: list[Etcd], tmp
                 journal=Journal(tmp_path / "journal.jsonl"),
             ),
             backup=BackupPaths(PurePosixPath(tmp_path), "r1", None),
-            diagnosis=Diagnosis(Verdict.UNFINISHED, ()),
+            diagnosis=HostDiagnosis(Verdict.UNFINISHED, ()),
             marker=SimpleNamespace(database_bump=DatabaseBump(0, 0, BUMP)),
         )
         monkeypatch.setattr(survivor, "forced_copy_path", lambda _: str(report))
@@ -223,7 +224,7 @@ def check_login(member: Member, auth: EtcdAuth | None) -> tuple[bool, list[str]]
     host.etcd_login = SimpleNamespace(password=auth and b"a pass:word")
     machine = replace(facts.machine, etcd_version=member.etcd.version)
     facts = replace(facts, machine=machine, data=tail_host.read(host, facts))
-    diagnosis = Diagnosis(Verdict.LOST, (), survivor=facts.name, members=(facts.name,))
+    diagnosis = HostDiagnosis(Verdict.LOST, (), survivor=facts.name, members=(facts.name,))
     is_enabled, problems = LoginCheck(auth, {facts.name: host}, {facts.name: facts}, diagnosis).run()
     return is_enabled, [problem.code for problem in problems]
 

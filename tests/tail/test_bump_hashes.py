@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.audit.journal.file import Journal
+from requorum.etcd.api.client import PROBE
 from requorum.hosts.facts.bump import parse_forced_copy
-from requorum.hosts.facts.shell import PROBE
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.bump import changes as bump
 from requorum.hosts.survey.comparisons import hashes, survivor

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.hosts.changes.base import ChangeFailedError
-from requorum.hosts.facts.marker import DatabaseBump
 from requorum.hosts.operations.etcd import commit_record
 from requorum.hosts.procedures.bump.changes import Force, StageBump
 from requorum.hosts.procedures.bump.early_copy import BumpAlongside, EarlyCopy, UnusableCopyError, fields_of
+from requorum.run.change import ChangeFailedError
 from tests.tail import tail_host
 from tests.tail.members import BUMP, everything, put
 from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.hosts.facts.state import key_pages
-from requorum.hosts.facts.state.api import Hash, checksum_command, hash_command, parse_hash
+from requorum.hosts.facts.state.api import checksum_command, hash_command
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
 KEYS = 1500

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from requorum.etcd.api.responses import parse_list
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT
-from requorum.hosts.facts.state.api import parse_list
 from requorum.statefulset.data.learner_files import write_learner_files
 from tests.tail.tail_cluster import Cluster, Etcd, Member, free_port, until
 

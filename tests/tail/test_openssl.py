@@ -19,14 +19,14 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.x509.oid import NameOID
 
 from lab import binaries, pki, rhel7, wait
-from requorum.hosts.changes import ChangeFailedError
+from requorum.etcd.tls.certificates import PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.certificate_requests import FOLDER
-from requorum.hosts.facts.pki.certificates import PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.procedures.certificates.changes import InstallCertificates, MakeRequest, SignWithKey, signed_path
 from requorum.hosts.procedures.certificates.fixture import _handshake_script
+from requorum.run.change import ChangeFailedError
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 from tests.unit.cluster_pki import ROOT

@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.identity import initial_member_id
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.data_dir import MoveAside, MoveBack
 from requorum.hosts.facts.restore import STAGING_PREFIX
 from requorum.hosts.procedures.restore.changes import (
@@ -25,6 +24,7 @@ from requorum.hosts.procedures.restore.changes import (
     RemoveStaging,
     StageRestore,
 )
+from requorum.run.change import Change, ChangeFailedError
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.unit.local_shell import LocalShell
 

@@ -33,7 +33,8 @@ from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.
 AS_NOBODY = f"""import os, sys, encodings.ascii
-import requorum.offline.salvage.rebuild, requorum.offline.salvage.local_etcd, requorum.offline.salvage.output, requorum.hosts.procedures.restore.salvage.history
+import requorum.offline.salvage.rebuild, requorum.offline.salvage.local_etcd, requorum.offline.salvage.output
+import requorum.run.history
 import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump, requorum.hosts.launchers.facts.offline
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
 import requorum.offline.salvage.inspection.output, requorum.offline.salvage.inspection.prediction, encodings.unicode_escape

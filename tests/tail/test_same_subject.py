@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from lab import binaries, rhel7, wait
+from requorum.etcd.tls.certificates import PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.network import peers
-from requorum.hosts.facts.pki.certificates import PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.shell import IS_SIGNED
 from requorum.hosts.procedures.certificates.fixture import _handshake_script
 from tests.unit.local_shell import LocalShell

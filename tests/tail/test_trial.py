@@ -11,11 +11,12 @@ import pytest
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.wal.segment import state_record
-from requorum.hosts.changes import ChangeFailedError, sandbox
+from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.wal import VerifyOnCopy
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.operations.etcd import commit_wal
 from requorum.hosts.survey import member_data as fetch
+from requorum.run.change import ChangeFailedError
 from tests.tail.tail_cluster import Cluster, Etcd, b64, until
 from tests.tail.tail_host import LocalHost, facts_of, read
 from tests.tail.tail_images import commit_below

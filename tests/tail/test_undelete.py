@@ -12,10 +12,10 @@ import pytest
 
 from requorum.etcd.api.client import Pair
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.hosts.changes.base import ChangeFailedError
 from requorum.hosts.changes.etcd_client import HostClient
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.remote import Remote, RemoteError
+from requorum.run.change import ChangeFailedError
 from requorum.run.undelete.changes import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
 from tests.tail.members import FakeRemote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64

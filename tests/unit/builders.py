@@ -10,22 +10,23 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum.common.parsing.env_file import Dialect
+from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.etcd.tls.certificates import Certificates
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.system import Machine
 from requorum.hosts.facts.marker import Marker
-from requorum.hosts.facts.pki.certificates import Certificates
-from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
 from requorum.hosts.launchers.facts.service import FENCE, FORCE, Unit
 from requorum.hosts.launchers.runtimes.registry import runtime_for
 from requorum.hosts.launchers.runtimes.systemd import Systemd
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
+from requorum.run.unknown import UnreachableHost
 
 CLUSTER = 0xC1
 THREE = (0, 1, 2)

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from requorum.hosts.facts.pki.certificates import is_address
+from requorum.etcd.tls.certificates import is_address
 from tests.unit.made_certificates import BOTH
 
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from requorum.hosts.facts.pki.certificates import CertificateFile, Certificates
+from requorum.etcd.tls.certificates import CertificateFile, Certificates
 from tests.unit.builders import machine
 
 NOW = datetime.fromtimestamp(machine(0).clock, timezone.utc)

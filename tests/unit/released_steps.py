@@ -28,13 +28,13 @@ from requorum import _compat
 from requorum.api import EtcdMember, Problem, action
 
 UNANNOTATED = {
-    "AnsibleGroup.surveyed": "requorum.platforms.ansible.facts.AnsibleFile",
-    "BumpCheck.record": "requorum.facts.marker.Restore",
-    "Cluster.backup": "requorum.operations.backup.BackupPaths",
-    "Cluster.diagnosis": "requorum.diagnosis.verdict.diagnose.Diagnosis",
-    "Cluster.run": "requorum.engine.run.Run",
+    "AnsibleGroup.surveyed": "requorum.hosts.clients.ansible.facts.AnsibleFile",
+    "BumpCheck.record": "requorum.etcd.restore.Restore",
+    "Cluster.backup": "requorum.hosts.operations.backup.BackupPaths",
+    "Cluster.diagnosis": "requorum.hosts.diagnosis.verdict.result.HostDiagnosis",
+    "Cluster.run": "requorum.hosts.recovery.run.Run",
     "Restoration.snapshot": "requorum.etcd.snapshot.Snapshot",
-    "Run.ansible": "requorum.platforms.ansible.facts.AnsibleFile",
+    "Run.ansible": "requorum.hosts.clients.ansible.facts.AnsibleFile",
     "Run.inventory": "requorum.inventory.Inventory",
     "Run.undoing": "requorum._compat._Undoing",
     "Servers.run": "requorum.k3s.run.K3sRun",
@@ -363,7 +363,7 @@ class Checker(ast.NodeVisitor):
             ):
                 return fallback
         if owner is _compat._Undoing:
-            return self._attribute_of(node, resolve_name("requorum.diagnosis.rollback.RollbackPlan"), name)
+            return self._attribute_of(node, resolve_name("requorum.hosts.diagnosis.rollback.HostRollbackPlan"), name)
         self._fault(node, f"{owner.__name__} has no attribute {name}")
         return UNKNOWN
 

@@ -7,7 +7,7 @@ import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence, Problem
-from requorum.hosts.diagnosis.wording import LogAdvice
+from requorum.common.wording import LogAdvice
 from requorum.plugin.scheduling import runner
 
 GIVING_UP = [Decisions(survivor="a"), Decisions(lost=("a",)), Decisions(replace=("a",)), Decisions(accept_loss=True)]

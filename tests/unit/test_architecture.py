@@ -15,7 +15,19 @@ from pathlib import Path
 import pytest
 
 PROJECT = Path(__file__).parents[2]
-PURE = ("parsing", "etcd", "facts", "diagnosis", "runtimes", "operations")
+CORE = ("common", "etcd", "inventory", "audit", "remote", "offline", "run", "plugin")
+PURE = (
+    "common/parsing",
+    "etcd",
+    "remote/probes",
+    "offline/logs",
+    "hosts/facts",
+    "hosts/diagnosis",
+    "hosts/launchers/facts",
+    "hosts/launchers/containers",
+    "hosts/launchers/runtimes",
+    "hosts/operations",
+)
 DOES_IO = {
     "asyncio", "fcntl", "ftplib", "glob", "http", "io", "multiprocessing", "os", "paramiko", "pty", "select", "selectors",
     "shutil", "signal", "socket", "ssl", "subprocess", "tarfile", "tempfile", "testinfra", "threading", "time", "zipfile",
@@ -129,21 +141,55 @@ def test_the_files_of_the_plugin_have_no_import_cycle() -> None:
     assert find_import_cycle(PROJECT, files("requorum/plugin")) == []
 
 
+def test_the_facts_of_hosts_have_no_import_cycle() -> None:
+    assert find_import_cycle(PROJECT, files("requorum/hosts/facts", "requorum/hosts/launchers/facts")) == []
+
+
+def test_only_the_register_names_a_deployment_in_the_core() -> None:
+    """import-linter does not see a module or a shell script that is loaded by its name."""
+    deployment = re.compile(r"requorum\.(hosts|statefulset|k3s|api)\b|(hosts|statefulset|k3s)/.*\.sh$")
+    naming = set()
+    for path in files(*(f"requorum/{package}" for package in CORE)):
+        for node in nodes(path):
+            if isinstance(node, ast.Constant) and deployment.match(str(node.value)):
+                naming.add(path)
+    assert naming == {PROJECT / "requorum/plugin/deployments.py"}
+
+
+def test_every_shell_script_that_is_named_exists() -> None:
+    """A script may be loaded only in the middle of a recovery."""
+    named = set()
+    for path in files("requorum"):
+        for node in nodes(path):
+            if isinstance(node, ast.Constant) and re.fullmatch(r"\w+/[\w/]+\.sh", str(node.value)):
+                named.add(node.value)
+    assert "k3s/server.sh" in named
+    assert [name for name in named if not (PROJECT / "requorum" / name).is_file()] == []
+
+
+def test_every_package_says_what_belongs_there() -> None:
+    for directory in {path.parent for path in files("requorum")}:
+        assert ast.get_docstring(nodes(directory / "__init__.py")[0]), directory
+
+
+def test_only_the_folder_of_launchers_compares_their_kind() -> None:
+    comparison = re.compile(r"launcher\w*(\(.*\))?\.kind\b|\$(etcd_launcher\W{0,2} ([!=]+|in) )|[\"']supervisord[\"']")
+    paths = [*files("requorum", "runbook", "checks"), *(PROJECT / "requorum").rglob("*.sh")]
+    comparing = {path.relative_to(PROJECT).parts[:3] for path in paths if comparison.search(path.read_text("utf-8"))}
+    assert comparing == {("requorum", "hosts", "launchers")}
+
+
 DETECTION = {
-    f"requorum/hosts/facts/{name}.py"
-    for name in (
-        "deployment/runtime",
-        "machine/service",
-        "containers/pod",
-        "deployment/discovery",
-        "deployment/resolve",
-    )
+    f"requorum/hosts/launchers/{name}.py"
+    for name in ("facts/runtime", "facts/service", "containers/pod", "facts/discovery", "facts/resolve")
 }
 RUNTIME_IDENTITY = re.compile(
     r"(runtime\.kind|\.uses_image|\.profile|unit\.pod|\bis_kubeadm\w*)$"
     r"|^(isinstance|type)\(.*(advisor|runtime|\b(UnitSource|ManifestSource|EnvFile)\b)"
 )
-IMPLEMENTATIONS = re.compile(r"requorum\.runtimes\.(?!(base|registry|image_tools|static_pod(\.probe)?)$)")
+IMPLEMENTATIONS = re.compile(
+    r"requorum\.hosts\.launchers\.runtimes\.(?!(base|registry|image_tools|static_pod(\.probe)?)$)"
+)
 
 
 def runtime_questions(source: str) -> list[str]:

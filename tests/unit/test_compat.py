@@ -25,9 +25,9 @@ from unittest.mock import patch
 import pytest
 
 from requorum import _compat, api
-from requorum.hosts.recovery.roles import LocalRole
 from requorum.k3s.api import On as OnK3s
 from requorum.plugin.steps.definition import ATTRIBUTE
+from requorum.run.roles import LocalRole
 from requorum.statefulset.api import On
 from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SEVENTH, SIXTH, THIRD, check_out
 from tests.unit.released_steps import Checker
@@ -170,10 +170,13 @@ def check_result_types() -> None:
         for step in (old_step, api.step):
             step(1, "Example", on="survivor", when=api.ALWAYS)(lambda: results.append(baselines.problems()))()
     assert results == [["etcd-0: It is broken.\nRepair it."], [PROBLEM]]
-    assert _compat._old_result([PROBLEM], "requorum.diagnosis.health.check_starts_at_boot") == str(PROBLEM)
-    assert _compat._old_result([], "requorum.diagnosis.health.check_starts_at_boot") == ""
+    assert _compat._old_result([PROBLEM], "requorum.hosts.diagnosis.health.check_starts_at_boot") == str(PROBLEM)
+    assert _compat._old_result([], "requorum.hosts.diagnosis.health.check_starts_at_boot") == ""
     assert import_module("requorum.wellness").out_of_reach(facts, lost=False) == ("", "")
-    assert _compat._old_result([PROBLEM], "requorum.diagnosis.health.reachability") == (PROBLEM.headline, "Repair it.")
+    assert _compat._old_result([PROBLEM], "requorum.hosts.diagnosis.health.reachability") == (
+        PROBLEM.headline,
+        "Repair it.",
+    )
     assert _compat._old_result(([PROBLEM], "a note"), "any other") == ([str(PROBLEM)], "a note")
 
 

@@ -17,15 +17,17 @@ from requorum.common import invocation
 from requorum.common.decisions import UNDECIDED, Decisions, parse_size
 from requorum.common.problems import Problem
 from requorum.common.request import Request
+from requorum.etcd.restore import Restore, RestoredMember
 from requorum.hosts.diagnosis.health import inventory_cleanup_notes
 from requorum.hosts.diagnosis.remembered import recall_decisions, record_decisions
 from requorum.hosts.facts import marker
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import Marker, RepairWork, Restore, RestoredMember
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.plugin.outcome import describe_awaited
 from requorum.hosts.plugin.survey import members_table
 from requorum.hosts.procedures import inspection
+from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.procedures.repair import Repairable
 from requorum.hosts.recovery.run import Run
@@ -34,7 +36,8 @@ from requorum.hosts.survey.surveyor import ReprovisionedError
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
 from requorum.remote import Remote
-from requorum.run.outlook import look_ahead
+from requorum.run.diagnosis import RepairWork
+from requorum.run.unknown import UnreachableHost
 from runbook import test_stale_members
 from tests.unit.builders import (
     data,

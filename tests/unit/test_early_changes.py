@@ -16,7 +16,7 @@ from requorum.hosts.diagnosis.assessment.means import Shortfall
 from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.hosts.diagnosis.keep_stopped import is_fenceable, stale_member_problems
 from requorum.hosts.diagnosis.remembered import recall_decisions
-from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.launchers.facts.observed import RECORD
@@ -71,7 +71,7 @@ def test_a_problem_that_assumes_another_decision_fences_nothing():
 def test_an_abort_fences_only_what_blocks_it():
     run = diagnosed([stopped(0), unreachable(1), emptied(2)], FENCE)
     for hosts in ((), names(2)):
-        plan = RollbackPlan(problems=tuple(Problem("abort-empty-host-can-start", host, "") for host in hosts))
+        plan = HostRollbackPlan(problems=tuple(Problem("abort-empty-host-can-start", host, "") for host in hosts))
         run.diagnosis = run.diagnosis.with_plan(plan)
         assert tuple(find_unfenced(run)) == hosts
 

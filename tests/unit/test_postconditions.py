@@ -12,8 +12,9 @@ import pytest
 
 from requorum.api import EtcdMember, Restoration
 from requorum.hosts.clients.kubernetes.facts import API
-from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 from requorum.hosts.facts.restore import STAGING_PREFIX
+from requorum.hosts.plugin import waiting as host_waiting
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.plugin.steps import waiting
 from runbook import (
@@ -102,7 +103,8 @@ def without_actions(monkeypatch):
     for module in (*modules, test_restore, test_stopped_members):
         for phase in ("precondition", "action", "postcondition"):
             monkeypatch.setattr(module, phase, lambda *_, **__: nullcontext(executor))
-    monkeypatch.setattr(waiting, "poll", lambda read, *_: (read(), 0))
+    for module in (waiting, host_waiting):
+        monkeypatch.setattr(module, "poll", lambda read, *_: (read(), 0))
 
 
 def local_member(data_dir, *entries):
@@ -204,7 +206,7 @@ def test_the_hosts_must_be_back_in_the_ansible_group(tmp_path):
     machine = ansible.Machine(tmp_path)
     ansible.remove_hosts(machine)
     run, group = machine.start_run()
-    run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r1", name(0), "ada@desk", names(0)))
+    run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r1", name(0), "ada@desk", names(0)))
     with pytest.raises(AssertionError):
         test_platform_ansible.test_restore_group(group)
     ansible.apply(run, group.roll_back())

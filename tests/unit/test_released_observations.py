@@ -10,7 +10,9 @@ from typing import Any
 import pytest
 
 from requorum.api import paths
+from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.launchers.facts import observed
+from requorum.offline.scripts.notes import DELETION_NOTE
 from tests.releases import RELEASES, SEVENTH, check_out
 from tests.unit.test_released_annotations import assert_keeps
 
@@ -53,8 +55,8 @@ def test_the_observed_settings_are_read_whole(stored: dict[str, Any]) -> None:
 
 
 def test_the_record_and_the_fence_are_where_the_release_put_them(stored: dict[str, Any]) -> None:
-    assert (stored["path"], stored["fence"]) == (observed.RECORD, observed.FENCE_NAME)
+    assert (stored["path"], stored["fence"]) == (observed.RECORD, FENCE_NAME)
 
 
 def test_the_guard_and_the_note_about_a_deletion_are_where_release_0_7_0_put_them() -> None:
-    assert (paths.GUARD, observed.DELETION_NOTE) == ("/run/requorum-guard", "/var/lib/requorum/launcher-deletes-data")
+    assert (paths.GUARD, DELETION_NOTE) == ("/run/requorum-guard", "/var/lib/requorum/launcher-deletes-data")

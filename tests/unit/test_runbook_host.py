@@ -15,8 +15,6 @@ import pytest
 
 from requorum.api import EtcdMember, Host, Role, Roles, paths, role, step
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.facts.host import MissingFactError
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
@@ -24,6 +22,8 @@ from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
+from requorum.run.roles import CONTROL_NODE
+from requorum.run.unknown import MissingFactError
 from runbook import test_2_backup, test_5_rejoin, test_stale_members
 from tests.unit.builders import conf, emptied, inventory, leaderless, survey
 from tests.unit.local_shell import LocalShell
@@ -122,7 +122,7 @@ def test_a_role_beside_its_step_selects_hosts_in_inventory_order(tmp_path: Path)
     assert run.hosts(survivor) == run.inventory.host_names[1:]
     assert survivor != Role.SURVIVOR
     with pytest.raises(SiteError, match="only for shipped steps"):
-        Shipped({}, are_checks=False).define(step(41.5, on=survivor)(lambda: None))
+        Shipped({}, {}, are_checks=False).define(step(41.5, on=survivor)(lambda: None))
 
 
 def test_a_backup_with_the_configuration_of_another_member_is_a_problem() -> None:

@@ -17,7 +17,6 @@ from requorum.common.parsing.file_secrets import redact_env_file
 from requorum.common.parsing.unit_file import directives
 from requorum.common.text import visible
 from requorum.etcd.config import env_file
-from requorum.hosts.changes.base import ChangeFailedError
 from requorum.hosts.changes.files import EditFile, WriteFile
 from requorum.hosts.clients.ansible import ini
 from requorum.hosts.clients.ansible.changes import EditLocalFile
@@ -31,6 +30,7 @@ from requorum.plugin.steps.assertions import assertion_message, describe_mismatc
 from requorum.remote import CommandEnded, LocalRunner, harmless, redact
 from requorum.remote.recording import recorded_errors, recorded_output
 from requorum.remote.testinfra import TestinfraHost
+from requorum.run.change import ChangeFailedError
 from requorum.run.executor import RunCommand
 from tests.planted import leaks
 from tests.unit.builders import parse_conf, parse_sourced

@@ -19,7 +19,7 @@ from requorum.common import imports
 from requorum.hosts.launchers.runtimes.base import Runtime
 from requorum.hosts.launchers.runtimes.registry import RUNTIMES
 from requorum.k3s import api as k3s_api
-from requorum.plugin import fixtures
+from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
 from requorum.statefulset import api as statefulset_api
 
 PROJECT = Path(__file__).parents[2]
@@ -29,11 +29,12 @@ import runpy, sys
 from pathlib import Path
 
 import conftest
+import requorum.hosts.cluster
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.clients.registry import platforms_for
 from requorum.plugin import activation, fixtures
 from requorum.plugin.output.confirm import confirmation_text
-from requorum.plugin.scheduling.selection import targets
+from requorum.hosts.plugin.targets import targets
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.hosts.procedures import decision, inspection
 from requorum.hosts.procedures.registry import Procedures
@@ -57,28 +58,30 @@ print(*sys.modules)
 UNNEEDED = (
     "audit.report.builder",
     "audit.report.model",
-    "backups.catalog",
-    "backups.stores.s3",
-    "backups.unpack",
     "cli",
-    "init",
-    "platforms.ansible",
-    "platforms.flannel.fixture",
-    "platforms.kubernetes.fixture",
-    "platforms.kubernetes.operations",
-    "platforms.openshift.fixture",
-    "platforms.openshift.operations",
-    "procedures.backup",
-    "procedures.restore.fixture",
-    "procedures.restore.salvage.replayer",
-    "procedures.restore.snapshots.search",
-    "procedures.restore.snapshots.source",
-    "procedures.undelete",
-    "runtimes.compose",
-    "runtimes.container",
-    "runtimes.static_pod.kubeadm",
-    "runtimes.static_pod.runtime",
-    "salvage",
+    "cli.init",
+    "hosts.clients.ansible",
+    "hosts.clients.flannel.fixture",
+    "hosts.clients.kubernetes.fixture",
+    "hosts.clients.kubernetes.operations",
+    "hosts.clients.openshift.fixture",
+    "hosts.clients.openshift.operations",
+    "hosts.launchers.runtimes.compose",
+    "hosts.launchers.runtimes.container",
+    "hosts.launchers.runtimes.static_pod.kubeadm",
+    "hosts.launchers.runtimes.static_pod.runtime",
+    "hosts.procedures.backup",
+    "hosts.procedures.restore.fixture",
+    "hosts.procedures.restore.salvage.replayer",
+    "hosts.procedures.undelete",
+    "offline.backups.catalog",
+    "offline.backups.stores.s3",
+    "offline.backups.unpack",
+    "offline.salvage",
+    "run.backup",
+    "run.snapshots.search",
+    "run.snapshots.source",
+    "run.undelete",
 )
 
 
@@ -89,6 +92,13 @@ def test_a_plain_recovery_imports_no_subject_that_it_does_not_need(tmp_path: Pat
     assert "requorum.hosts.launchers.runtimes.systemd" in imported
     assert [name for name in (*unneeded, "jinja2") if name in imported] == []
     assert [name for name in imported if "statefulset" in name] == []
+
+
+@pytest.mark.parametrize("deployment", ["hosts", "statefulset", "k3s"])
+def test_a_deployment_and_the_plugin_load_no_other_deployment(deployment: str) -> None:
+    script = f"import sys, requorum.plugin.activation, requorum.{deployment}.cluster; print(*sys.modules)"
+    imported = subprocess.check_output([sys.executable, "-c", script], cwd=PROJECT, text=True).split()
+    assert {"requorum.hosts", "requorum.statefulset", "requorum.k3s"} & set(imported) == {f"requorum.{deployment}"}
 
 
 def test_every_import_within_a_function_resolves() -> None:
@@ -105,7 +115,7 @@ def test_every_import_within_a_function_resolves() -> None:
 def test_every_name_that_is_imported_on_use_resolves() -> None:
     assert all(getattr(api, name).__name__ == name for name in api._SUBJECTS)
     assert all(Runtime in resolve_name(place).__mro__ for place in RUNTIMES.values())
-    for place in (fixtures.OF_A_HOST | fixtures.OF_THE_RUN).values():
+    for place in (OF_A_HOST | OF_THE_RUN).values():
         exporter = {"statefulset": statefulset_api, "k3s": k3s_api}.get(place.split(".")[1], api)
         assert resolve_name(place) is getattr(exporter, place.partition(":")[2])
     assert not hasattr(api, "Missing")

@@ -7,11 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import product
 
+from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
     CRASHED,
     STARTING,

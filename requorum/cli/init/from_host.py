@@ -15,10 +15,10 @@ from requorum.cli.init.launching import LaunchOptions
 from requorum.cli.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.cli.init.questions import as_refusal, survey_questions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.etcd.tls.certificates import is_address
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
-from requorum.hosts.facts.pki.certificates import is_address
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.launchers.discovery.questions import Questions
 from requorum.hosts.launchers.facts.offline import advise_talos

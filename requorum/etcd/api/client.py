@@ -11,6 +11,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+PROBE = "requorum/probe"
+"""The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
+
 
 @dataclass(frozen=True, slots=True)
 class Pair:

@@ -1,11 +1,12 @@
-"""Find members that have the same name. etcd allows that, but a joining member takes them for one."""
+"""Name members, and find those that have the same name. etcd allows that, but a joining member takes them for one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
 from requorum.common.problems import Problem
-from requorum.hosts.facts.state.api import Member
+from requorum.etcd.api.responses import Member
+from requorum.etcd.storage.backend import DbMember
 
 
 def check_unique_names(members: Iterable[Member]) -> list[Problem]:
@@ -21,3 +22,12 @@ def check_unique_names(members: Iterable[Member]) -> list[Problem]:
             remedy = "Give each member its own `name`. Then restart the renamed members, one at a time."
             problems.append(Problem("member-name-duplicate", "", summary, remedy))
     return problems
+
+
+def member_name(member: Member | DbMember) -> str:
+    """Return a member's name, or its ID if it was added and has never started."""
+    return member.name or f"{member.id:x}"
+
+
+def member_names(members: Iterable[Member | DbMember]) -> str:
+    return ", ".join(map(member_name, members))

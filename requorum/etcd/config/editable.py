@@ -9,7 +9,6 @@ from itertools import combinations
 
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import ConfigError, EtcdConfig
-from requorum.hosts.launchers.facts.observed import launcher_of
 
 EDITED_SETTINGS = ("initial-cluster", "initial-cluster-state")
 """The settings that a recovery may change, in the order in which it adds them to a file."""
@@ -28,7 +27,7 @@ def without_discovery(conf: EtcdConfig) -> dict[str, str]:
 
 def editable_paths(conf: EtcdConfig) -> tuple[str, ...]:
     """Return the files that a change of the member list would write or create. Raises ConfigError if it is impossible."""
-    if launcher_of(conf):
+    if not conf.source.is_editable:
         return ()
     return tuple(conf.edits(without_discovery(conf) | dict.fromkeys(EDITED_SETTINGS, _TRIAL)))
 

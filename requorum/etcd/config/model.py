@@ -59,6 +59,11 @@ class ConfigSource(Protocol):
     def required(self) -> tuple[str, ...]:
         """The files that must exist, whatever the others contain."""
 
+    @property
+    def is_editable(self) -> bool:
+        """Whether Requorum edits these settings. Otherwise it has only observed them."""
+        return True
+
     def place_of(self, setting: Setting | None) -> str:
         """Return where the operator edits a setting, or adds one that is not set."""
         return setting.path if setting else self.paths[0]

@@ -24,6 +24,8 @@ from requorum.etcd.storage.wal.log import Entries, Log, LogReader
 
 MAX_COUNTED = 1000
 """The most unapplied entries that are decoded. v2 writes do not advance the consistent index, so there can be many."""
+FENCE_NAME = "proxy"
+"""The plain file in a data directory with which etcd exits before it opens a port or its data."""
 
 
 @dataclass(frozen=True, slots=True)

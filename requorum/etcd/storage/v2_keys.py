@@ -24,6 +24,11 @@ read2() {  # prints the index, all keys, and the index again; needs `ctl2`
 SHOWN = 5
 """The number of differences that are listed. The rest are only counted."""
 
+V2_NODE = '"Path":"/[12]/'
+"""Matches a v2 key or user in a Raft snapshot."""
+V2_WRITE = r"\x12(\x03PUT|\x04POST)\x1a[\s\S]{1,2}/[12]/"
+"""Matches the request that writes one in a WAL."""
+
 
 @dataclass(frozen=True, slots=True)
 class Node:

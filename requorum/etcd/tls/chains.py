@@ -9,8 +9,8 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from requorum.hosts.facts.pki.ca import public_pem
-from requorum.hosts.facts.pki.certificates import has_issued, trusted_by
+from requorum.etcd.tls.certificates import has_issued, trusted_by
+from requorum.etcd.tls.pem import public_pem
 
 
 def is_root(authority: x509.Certificate) -> bool:

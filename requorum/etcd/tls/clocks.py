@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from requorum.common.problems import Problem
-from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.certificates import NOT_YET_VALID
+from requorum.etcd.tls.certificates import NOT_YET_VALID
 
 TOLERANCE_SECONDS = 60
 """Clocks that differ by no more than this agree on whether a certificate is valid."""
@@ -20,6 +19,9 @@ _ABOUT_DATES = {"certificate-expired", "certificate-expiring", "kubernetes-certi
 
 Judge = Callable[[datetime], list[Problem]]
 """Returns the problems that some certificates have at a time."""
+
+MAX_CLOCK_SKEW_SECONDS = 5.0
+"""The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""
 
 
 @dataclass(frozen=True)
@@ -30,10 +32,6 @@ class Clock:
     time: datetime
     offset: float
     """How many seconds it is ahead of the control node's."""
-
-    @classmethod
-    def of(cls, facts: HostFacts) -> Clock:
-        return cls(facts.name, facts.machine.time, facts.machine.clock_offset)
 
     @property
     def control_time(self) -> datetime:
@@ -70,14 +68,3 @@ def check_offset(host: str, offset: float) -> list[Problem]:
     summary = f"Its clock is {abs(offset):.0f} s {'ahead of' if offset > 0 else 'behind'} the control node's."
     remedy = f"Correct the clock of {host}, unless the control node's is the wrong one. Then rerun."
     return [Problem("clock-skew", host, summary, remedy)]
-
-
-def check_clock(facts: HostFacts) -> list[Problem]:
-    """Return a problem if a host's clock disagrees with the control node's."""
-    return Clock.of(facts).check()
-
-
-def clock_advice(*hosts: HostFacts) -> str:
-    """Return which of these hosts' clocks to correct, given that they differ."""
-    wrong = (f"{one.headline} Correct it." for facts in hosts for one in check_clock(facts))
-    return "\n".join(wrong) or "Synchronize the two clocks."

@@ -7,7 +7,7 @@ from typing import Protocol, runtime_checkable
 
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.progress import seconds_for
-from requorum.hosts.changes.base import BACKUP_GLOB, Change, ScriptChange, Shell, quote
+from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, quote
 from requorum.hosts.changes.sandbox import STOP
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
@@ -15,6 +15,7 @@ from requorum.hosts.launchers.facts.config_files import location
 from requorum.hosts.launchers.facts.runtime import LOG, TOOL
 from requorum.remote.recording import harmless
 from requorum.remote.sync import SYNC_PROGRAM
+from requorum.run.change import Change, Shell
 
 OTHER_FILES = "other-files"
 """The subdirectory of a configuration backup for the files outside /etc/etcd."""

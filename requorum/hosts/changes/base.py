@@ -1,28 +1,18 @@
-"""The base classes of changes, and the shell snippets that they share.
-
-A change is a small immutable value, and repeating it is harmless. Most changes run as one script on their host.
-"""
+"""The base classes of the changes that run as one script on their host, and the shell snippets that they share."""
 
 from __future__ import annotations
 
-import hashlib
 import shlex
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol
 
-from typing_extensions import TypeVar
-
+from requorum.common.parsing.backup_names import BACKUP_STEM
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.hosts.facts.client_host import Facts
-from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.system import BACKUP_STEM
 from requorum.hosts.facts.shell import CTL
 from requorum.remote.recording import filtered, recorded_errors
-from requorum.remote.result import Result
 from requorum.remote.watch import is_watched, with_watch
-
-Access = TypeVar("Access", default=Any)
+from requorum.run.change import Change, ChangeFailedError, Shell
 
 quote = shlex.quote
 
@@ -58,73 +48,6 @@ cp -a -L -T {source} "$new" && {{ ! {{ [ -e {to} ] && {LABELLED}; }} || chcon --
 
 
 _ALREADY_APPLIED, _DONE = "requorum: already applied", "requorum: done"
-
-
-class Shell(Protocol):
-    """The access to a host that a change needs."""
-
-    def run(self, script: str, *, seconds: float, change: bool = False) -> Result: ...
-
-
-class ChangeFailedError(Exception):
-    """A change was attempted and did not take effect. The message contains the host's output."""
-
-
-def describe_failure(result: Result) -> str:
-    """Return a command's exit code, and the end of what may be recorded of its errors."""
-    return f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}"
-
-
-@dataclass(frozen=True)
-class Change(ABC, Generic[Access]):
-    """One idempotent change on one host. `Access` is the kind of connection that `do` needs."""
-
-    host: str
-
-    @property
-    def identity(self) -> str:
-        """A hash of the change's type and fields, which is the same in every run."""
-        return hashlib.sha256(repr(self).encode()).hexdigest()[:12]
-
-    @abstractmethod
-    def describe(self) -> str:
-        """Return the command or diff to show in the plan and the report. Paths are quoted for a shell."""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        """Return the host's facts after the change, for `--plan`. Override this if the change affects a fact."""
-        return facts
-
-    @property
-    def seconds(self) -> float:
-        """The time that the change may take or, if it reports its progress, may go without any."""
-        return 30
-
-    @property
-    def longest_seconds(self) -> float:
-        """The limit to show to the operator; 0 for a change that may run for as long as it makes progress."""
-        return self.seconds
-
-    @property
-    def writes(self) -> str:
-        """The path of the one file that this change writes; empty for other kinds of change."""
-        return ""
-
-    @property
-    def removes(self) -> str:
-        """The path of the one file that this change removes; empty for other kinds of change."""
-        return ""
-
-    @property
-    def keys_tested_in_copy(self) -> tuple[str, ...]:
-        """After `do`, the test keys that it has written and deleted in a copy that is to become a member's data."""
-        return ()
-
-    @abstractmethod
-    def do(self, shell: Access) -> bool:
-        """Apply the change. Return True if it was needed, and False if it was already applied.
-
-        Raises ChangeFailedError if it does not take effect, and any error of the connection.
-        """
 
 
 @dataclass(frozen=True)

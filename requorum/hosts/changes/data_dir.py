@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
+from requorum.common.parsing.backup_names import BACKUP_PREFIX
 from requorum.hosts.changes.base import BACKUP_GLOB, LABELLED, ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
-from requorum.hosts.facts.machine.system import BACKUP_PREFIX
 from requorum.hosts.facts.shell import NEEDED
 from requorum.remote.sync import SYNC_PROGRAM
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Sequence
 
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.etcd.api.client import Creation, EtcdClient, Pair
-from requorum.hosts.changes.base import ChangeFailedError
 from requorum.hosts.facts.shell import CTL
 from requorum.remote import Remote, Result
 from requorum.remote.recording import filtered, recorded_errors
@@ -21,6 +20,7 @@ from requorum.remote.transactions import (
     parse_pairs,
     read_failure,
 )
+from requorum.run.change import ChangeFailedError
 
 _RUN = rf"""
 etcdctl_path=$(tool etcdctl)

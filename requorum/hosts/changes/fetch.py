@@ -12,10 +12,11 @@ from typing import BinaryIO, Protocol, cast
 
 from requorum.common.parsing.backup_names import SUMS
 from requorum.hosts.changes.archive import ArchiveWriter, find_fault
-from requorum.hosts.changes.base import ChangeFailedError, ScriptChange, Shell, quote
+from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read
+from requorum.run.change import ChangeFailedError, Shell
 
 SMALL_BYTES = 8 << 20
 """A backup up to this size is always compressed: that takes less time than finding out whether it pays."""

@@ -6,9 +6,9 @@ from abc import abstractmethod
 from dataclasses import dataclass, field
 
 from requorum.etcd.api.client import EtcdClient
-from requorum.hosts.changes.base import Change
 from requorum.hosts.changes.etcd_client import HostClient
 from requorum.remote import Remote
+from requorum.run.change import Change
 
 
 @dataclass(frozen=True)

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from requorum.etcd.api.responses import Member
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.shell import NAMES
-from requorum.hosts.facts.state.api import Member
+from requorum.remote.probes.names import NAMES
 
 
 @dataclass(frozen=True)

@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.etcd.storage.expected_state import WITH_LEASES
-from requorum.hosts.changes.base import ChangeFailedError, quote
+from requorum.hosts.changes.base import quote
 from requorum.hosts.launchers.facts.runtime import ETCD, FIND, TOOLS
 from requorum.remote.probes.disk import MEASURE
+from requorum.run.change import ChangeFailedError
 
 SECONDS = 60
 """How long a sandbox etcd may run, apart from the time to load its database."""

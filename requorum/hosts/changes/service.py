@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import ClassVar
 
+from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.etcd.storage.membership import voter_ids_of
 from requorum.hosts.changes.base import ScriptChange, quote
@@ -14,7 +15,6 @@ from requorum.hosts.changes.image_pulls import WITHOUT_PULLS
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
-from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
 from requorum.hosts.launchers.facts.runtime import SERVICE, RuntimeFacts
 
 _KILL_SECONDS = 40

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from requorum.hosts.facts.machine.process import IS_RUNNING
-from requorum.hosts.facts.state.service_log import FATAL
 from requorum.hosts.launchers.facts.runtime import LOG
+from requorum.offline.logs.errors import FATAL
 
 FAILURES = 3
 """How often etcd must fail in the same way. A joiner may fail once or twice until every peer knows of it."""

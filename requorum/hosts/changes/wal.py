@@ -9,8 +9,8 @@ from typing import cast
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
-from requorum.hosts.changes import ScriptChange, sandbox
-from requorum.hosts.changes.base import LABELLED, ChangeFailedError, Shell, describe_failure, quote
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.machine.system import COMMITTED, RAN
@@ -18,6 +18,7 @@ from requorum.hosts.facts.state.wal_files import SHA256
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.remote import Remote
 from requorum.remote.watch import with_watch
+from requorum.run.change import ChangeFailedError, Shell, describe_failure
 
 
 @dataclass(frozen=True)

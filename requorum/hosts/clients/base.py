@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection
 from typing import ClassVar, Generic, TypeVar
 
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.endpoint_list import remove_saved_original
 from requorum.hosts.diagnosis.endpoints import (
     HostAddresses,
@@ -24,6 +23,7 @@ from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.run import Run
 from requorum.remote.answers import parse_answer
+from requorum.run.change import Change
 
 Parsed = TypeVar("Parsed")
 

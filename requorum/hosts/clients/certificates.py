@@ -9,8 +9,8 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from requorum.hosts.facts.pki.ca import is_valid
-from requorum.hosts.facts.pki.certificates import names_in
+from requorum.etcd.tls.certificates import names_in
+from requorum.etcd.tls.pem import is_valid
 
 
 def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:

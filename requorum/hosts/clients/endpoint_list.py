@@ -6,11 +6,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from requorum.common.parsing.diff import merge_edits
-from requorum.hosts.changes.base import Change, ClientChange, atomic_copy
+from requorum.hosts.changes.base import ClientChange, atomic_copy
 from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, text_as_recovery_wrote, text_listing
 from requorum.hosts.facts.client_host import Facts, with_clients
 from requorum.hosts.facts.clients import ClientState
+from requorum.run.change import Change
 
 
 @dataclass(frozen=True)

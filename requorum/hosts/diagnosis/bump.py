@@ -3,25 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 
-from requorum.etcd.bump import Bump
 from requorum.etcd.storage.membership import quorum_of
 from requorum.etcd.versions import capabilities
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.hosts.facts.bump import is_swapping
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, is_learner
-
-
-@dataclass(frozen=True)
-class BumpPlan:
-    """What a diagnosis has decided about the revision."""
-
-    decision: Bump | None = None
-    """Whether the revision is bumped; None unless the run restores a snapshot or forces a member."""
-    record: DatabaseBump | Restore | None = None
-    """The value of `Marker.any_bump`."""
+from requorum.hosts.facts.marker import Marker, is_learner
 
 
 def can_bump_in_database(facts: HostFacts) -> bool:

@@ -19,10 +19,12 @@ from requorum.hosts.diagnosis.endpoints import (
 from requorum.hosts.diagnosis.hazards.blockers import duplicate_machines
 from requorum.hosts.diagnosis.preflight.hosts import not_root
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 ClientSurvey = Mapping[str, ClientHostFacts | UnreachableHost]
 
@@ -36,7 +38,9 @@ def describe_unreachable_clients(inventory: Inventory, client_hosts: ClientSurve
     ]
 
 
-def add_client_hosts(inventory: Inventory, survey: Survey, client_hosts: ClientSurvey, found: Diagnosis) -> Diagnosis:
+def add_client_hosts(
+    inventory: Inventory, survey: Survey, client_hosts: ClientSurvey, found: HostDiagnosis
+) -> HostDiagnosis:
     """Return the diagnosis with the findings on client-only hosts added.
 
     A healthy cluster becomes unfinished if work is pending there. Two inventory names for one machine are refused.
@@ -54,7 +58,7 @@ def add_client_hosts(inventory: Inventory, survey: Survey, client_hosts: ClientS
     return found.refused(unprivileged) if found.acts and unprivileged else found
 
 
-def _pending_work(inventory: Inventory, survey: Survey, client_hosts: ClientSurvey, found: Diagnosis) -> list[str]:
+def _pending_work(inventory: Inventory, survey: Survey, client_hosts: ClientSurvey, found: HostDiagnosis) -> list[str]:
     survivor = survey.get(found.survivor)
     if found.verdict not in (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED):
         return []

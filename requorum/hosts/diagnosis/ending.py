@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
 
-from requorum.hosts.diagnosis.wording import command, lines, read_only_advice
+from requorum.common.wording import command, lines
+from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.ending import NO_FILES, Ending
 

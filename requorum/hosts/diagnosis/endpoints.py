@@ -7,13 +7,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.backend import DbMember
 from requorum.hosts.diagnosis.unreachable import Survey, names_of_host, reached_hosts
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState, EndpointConfig
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.state.api import Member, MemberList
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory, match_host_name
+from requorum.run.unknown import UnreachableHost
 
 HostAddresses = Mapping[str, str]
 """Maps a host name or address, as written in a URL, to the host's name in the inventory.

@@ -6,22 +6,20 @@ from collections.abc import Collection, Iterable, Sequence
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Member
 from requorum.etcd.versions import capabilities
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import AnyFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import certificate_requests
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.containers import manifest
 from requorum.inventory import Inventory
-
-CERTIFICATE_DAYS = 30
-NO_CERTIFICATES = "etcd's settings have no certificate files"
-"""The reason to skip a check of certificates. Unlike other reasons, it leaves nothing unchecked."""
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
@@ -237,7 +235,7 @@ def _finish_recovery() -> str:
     )
 
 
-def upgrade_notes(diagnosis: Diagnosis, hosts: Iterable[HostFacts]) -> list[str]:
+def upgrade_notes(diagnosis: HostDiagnosis, hosts: Iterable[HostFacts]) -> list[str]:
     """Return a warning if members have joined as learners, and a host's etcd does not store their promotion."""
     hosts = list(hosts)
     adds_members = bool(set(diagnosis.joiners) & set(diagnosis.others))

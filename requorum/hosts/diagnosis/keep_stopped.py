@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.hosts.facts.host import HostFacts
 
 UNFENCED = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped", "abort-empty-host-can-start"})

@@ -15,17 +15,18 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of, voters_of
+from requorum.etcd.tls.certificates import is_address
 from requorum.hosts.diagnosis.preflight.start_failures import advertised_url_problem
 from requorum.hosts.diagnosis.restores import find_superseded, is_outdated
 from requorum.hosts.diagnosis.unreachable import Survey, names_of_host, reached_hosts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker, id_of
-from requorum.hosts.facts.pki.certificates import is_address
-from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory, match_host_name
+from requorum.run.unknown import UnreachableHost
 
 # Which member is on which host
 

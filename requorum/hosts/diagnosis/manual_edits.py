@@ -10,13 +10,15 @@ from shlex import quote
 
 from requorum.common import bundle
 from requorum.common.problems import Problem
+from requorum.common.wording import RERUN, command, lines
 from requorum.etcd.config.editable import DISCOVERY_SETTINGS
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.hosts.diagnosis.wording import RERUN, command, lines, names_of
+from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG
-from requorum.hosts.launchers.facts.observed import FENCE_NAME, Launcher, launcher_of
+from requorum.hosts.launchers.advice import chain, stop_and_reload_command
+from requorum.hosts.launchers.facts.observed import Launcher, launcher_of
 
 Edit = Mapping[str, str | None]
 """The new value of each setting, or None to remove it."""
@@ -40,14 +42,14 @@ def describe_edit(facts: HostFacts, edit: Edit) -> str:
         return lines(_describe_new_container(facts, launcher, conf.launch.container, change), RERUN)
     if launcher.is_lost_on_stop:
         return f"{instruction} Do not stop the container, which has --rm, until the inventory has its `start_command`."
-    stop = lines(f"{instruction} Then stop etcd:", command(_stop_command(facts, launcher)))
+    stop = lines(f"{instruction} Then stop etcd:", command(stop_and_reload_command(facts, launcher)))
     if facts.processes and not launcher.engine:  # A supervisor may signal only the script that has started etcd.
         stop = lines(stop, "If its process is left behind, end it with SIGTERM.")
     if not facts.api.is_healthy:
         return lines(
             stop, "Leave it stopped.", "" if conf.launch.config_file else _describe_inventory_entry(edit), RERUN
         )
-    if launcher.kind == "commands":  # The present start command may itself have the old value.
+    if launcher.has_operators_commands:  # The present start command may itself have the old value.
         return lines(stop, f"Start it again with the edited settings. {_ONE_AT_A_TIME} {RERUN}")
     return lines(stop, "Start it again:", command(launcher.start), f"{_ONE_AT_A_TIME} {RERUN}")
 
@@ -97,27 +99,10 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
         f"Replace `{engine} run` with `{engine} create --name {new} --volumes-from {current}`, "
         "and leave out -d, --rm, the old name and the volumes. Keep the same image.",
         "Then put it in the place of the old container:",
-        command(_chain(*swap)),
+        command(chain(*swap)),
         note,
         _ONE_AT_A_TIME if facts.api.is_healthy else "Do not start it.",
     )
-
-
-def _stop_command(facts: HostFacts, launcher: Launcher) -> str:
-    """Return the command that stops etcd, and makes the launcher read its definition again."""
-    if launcher.kind != "supervisord":
-        return _chain("systemctl daemon-reload" if launcher.unit else "", launcher.stop)
-    control, _, program = launcher.stop.rpartition(" stop ")
-    group = program.strip("'").partition(":")[0]
-    reload = _chain(f"{control} update {quote(group)}", launcher.stop)
-    if facts.unit.fenced:
-        return reload
-    # supervisord starts a program whose definition has changed.
-    directory = quote(facts.conf.data_dir)
-    fence = f"{directory}/{FENCE_NAME}"
-    owner = quote(facts.advisor.owner(facts) or "root")
-    create = "" if facts.machine.data_exists else f"install -d -m 700 -o {owner} {directory}"
-    return _chain(create, f"touch {fence}", reload, f"rm {fence}")
 
 
 def _describe_inventory_entry(edit: Edit) -> str:
@@ -129,10 +114,6 @@ def _describe_inventory_entry(edit: Edit) -> str:
         "A stopped etcd may not show the edit. Add this to the host's entry in the inventory until etcd runs again:",
         command(f"settings: {{{', '.join(entries)}}}"),
     )
-
-
-def _chain(*commands: str) -> str:
-    return " && ".join(filter(None, commands))
 
 
 def unchanged_settings_tasks(members: Sequence[HostFacts], *, is_complete: bool) -> list[str]:

@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from requorum.etcd.bump import Reason
-from requorum.hosts.diagnosis.bump import BumpPlan
+from requorum.etcd.bump import DatabaseBump, Reason
+from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.lineage import is_rollback_obsolete
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, line_of
+from requorum.hosts.facts.marker import Marker, line_of
+from requorum.run.diagnosis import BumpPlan
+from requorum.run.verdict import Verdict
 
 
-def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reached: Mapping[str, HostFacts]) -> Marker:
+def make_marker(
+    new: Marker, existing: Sequence[Marker], found: HostDiagnosis, reached: Mapping[str, HostFacts]
+) -> Marker:
     """Return the marker that all hosts share. A resumed recovery keeps its original operator, run and member list.
 
     Args:

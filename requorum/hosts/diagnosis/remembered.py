@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.common.decisions import Decisions
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
 from requorum.hosts.diagnosis.lineage import host_of, own_id
 from requorum.hosts.diagnosis.unreachable import (
@@ -23,7 +24,6 @@ from requorum.hosts.diagnosis.unreachable import (
 )
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Decided, HostSeen, Marker
-from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import resolve_decisions
 

@@ -11,13 +11,16 @@ from dataclasses import dataclass, field, replace
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.membership import quorum_of
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.wording import command, lines, resume_command
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import Marker, Restore
+from requorum.hosts.diagnosis.wording import resume_command
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.restore import has_restored_data, started_hosts
+from requorum.run.unknown import UnreachableHost
 
 
 @dataclass(frozen=True)

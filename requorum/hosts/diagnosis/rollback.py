@@ -1,50 +1,22 @@
-"""What an unfinished recovery has changed on the hosts, and the plan to roll it back. `hosts.procedures.abort` makes that plan."""
+"""What an unfinished recovery has changed on the hosts, and the plan to roll it back. `procedures.abort` makes that plan."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from requorum.common import invocation
-from requorum.common.problems import Problem
+from requorum.common.parsing.backup_names import ASIDE_PREFIX
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.system import ASIDE_PREFIX
 from requorum.hosts.facts.marker import PATH, REWRITE_ADVICE, Marker
 from requorum.hosts.facts.restore import stage_of
+from requorum.run.diagnosis import RollbackPlan
 
 
 @dataclass(frozen=True)
-class RollbackPlan:
-    """What `--abort` will do, or why it cannot."""
-
-    recovery: str = ""
-    survivor: str = ""
-    operator: str = ""
-    hosts: tuple[str, ...] = ()
-    """The hosts that have a recovery marker, in inventory order."""
-    actions: tuple[str, ...] = ()
-    """What will be rolled back, with one entry for each host."""
-    problems: tuple[Problem, ...] = ()
-    """What prevents the rollback."""
-    left: tuple[str, ...] = ()
-    """What the rollback will leave as it is."""
-    restores_hosts: bool = False
-    """There is more to do on some host than removing its marker."""
-    restarts: bool = False
-    """Clients may be restarted after their configuration is restored."""
-    continuation: str = ""
-    """The command with the flags that resolve all problems; empty if there is none."""
-
-    @property
-    def acts(self) -> bool:
-        """There is something to roll back, and nothing prevents it."""
-        return bool(self.hosts) and not self.problems
-
-    @property
-    def advice(self) -> tuple[str, ...]:
-        remedies = (*(problem.remedy for problem in self.problems), self.continuation)
-        return tuple(dict.fromkeys(filter(None, remedies)))
+class HostRollbackPlan(RollbackPlan):
+    """The rollback of a recovery whose markers are files on the hosts."""
 
     @property
     def missing_marker_advice(self) -> str:

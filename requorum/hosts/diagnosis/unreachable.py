@@ -9,14 +9,16 @@ from urllib.parse import urlsplit
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import as_sentence, lines, set_lost
+from requorum.etcd.api.member_names import member_name
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
-from requorum.hosts.diagnosis.wording import as_sentence, lines, member_name, set_lost
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.facts.without_member import NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.inventory import Inventory, match_host_name
 from requorum.inventory.decisions import can_name_member
+from requorum.run.unknown import UnreachableHost
 
 Survey = Mapping[str, "HostFacts | UnreachableHost"]
 

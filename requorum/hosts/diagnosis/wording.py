@@ -1,4 +1,4 @@
-"""Helpers for the text of problems and evidence."""
+"""The commands and phrases that the advice about hosts shares."""
 
 from __future__ import annotations
 
@@ -7,42 +7,14 @@ import shlex
 from collections.abc import Iterable
 
 from requorum.common import invocation
-from requorum.common.decisions import Decisions
+from requorum.common.wording import command, lines
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import LATEST
-from requorum.etcd.storage.backend import DbMember
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import Restore
-from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
 
-RERUN = "Then rerun."
-
 _SEARCHED = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin")
-_PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
-
-
-class Routine(str):
-    """A line of evidence that only supports what the members table or the confirmation shows.
-
-    The brief output leaves it out. Any other line is shown, so a warning needs no mark.
-    """
-
-    __slots__ = ()
-
-
-class LogAdvice(str):
-    """Advice to read etcd's service log. A step that fails with it also quotes that log."""
-
-
-def lines(*parts: str) -> str:
-    """Return the parts that are not empty, one per line."""
-    return "\n".join(filter(None, parts))
-
-
-def command(text: str) -> str:
-    """Return a shell command as an indented line."""
-    return f"  {text}"
 
 
 def etcdctl(conf: EtcdConfig, arguments: str) -> str:
@@ -78,40 +50,8 @@ def read_only_advice(mounts: Iterable[str]) -> str:
     )
 
 
-def as_sentence(text: str) -> str:
-    """Return a phrase, such as the text of an error, with a capital letter and a full stop.
-
-    A host name, path or program name at its start stays as it is.
-    """
-    if not text:
-        return ""
-    first = text.split(" ", 1)[0]
-    if first.isalpha() and first not in _PROGRAMS:
-        text = text[0].upper() + text[1:]
-    return text if text.endswith((".", "?")) or "\n" in text else f"{text}."
-
-
 def names_of(hosts: Iterable[HostFacts]) -> str:
     return ", ".join(facts.name for facts in hosts)
-
-
-def member_name(member: Member | DbMember) -> str:
-    """Return a member's name, or its ID if it was added and has never started."""
-    return member.name or f"{member.id:x}"
-
-
-def member_names(members: Iterable[Member | DbMember]) -> str:
-    return ", ".join(map(member_name, members))
-
-
-def rerun_with(decisions: Decisions) -> str:
-    """Return the clause that asks for flags. Give the same `decisions` to the Problem, for the refusal's command."""
-    return f"rerun with `{decisions}`"
-
-
-def set_lost(host: str) -> str:
-    """Return the clause that tells the operator how to declare a host lost."""
-    return rerun_with(Decisions(lost=(host,)))
 
 
 def acceptance(inventory: Inventory) -> str:

@@ -13,10 +13,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
+from requorum.etcd.api.responses import Hash, parse_hash
+from requorum.etcd.bump import DatabaseBump
+from requorum.etcd.restore import Restore
+from requorum.etcd.storage.v2_keys import V2_NODE, V2_WRITE
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore
+from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.restore import Stage, stage_of
-from requorum.hosts.facts.state.api import Hash, parse_hash
 from requorum.remote import Remote, harmless
 from requorum.remote.watch import watch_read
 
@@ -156,12 +159,6 @@ def is_bumped(facts: HostFacts) -> bool:
 def is_bump_pending(facts: HostFacts | None, bump: DatabaseBump | Restore | None) -> bool:
     """Return whether this bump has yet to be made on a survivor."""
     return facts is not None and bump is not None and not (bump == bump_of(facts) and is_bumped(facts))
-
-
-V2_NODE = '"Path":"/[12]/'
-"""Matches a v2 key or user in a Raft snapshot."""
-V2_WRITE = r"\x12(\x03PUT|\x04POST)\x1a[\s\S]{1,2}/[12]/"
-"""Matches the request that writes one in a WAL."""
 
 
 def v2_data_command(snap_dir: str, wal_dir: str) -> str:

@@ -8,10 +8,11 @@ from collections.abc import Collection, Iterable, Mapping
 from urllib.parse import urlsplit
 
 from requorum.common.parsing.urls import host_of
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.inventory.model import EtcdHost, Launching
+from requorum.run.unknown import UnreachableHost
 
 _HOST_NAME = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 

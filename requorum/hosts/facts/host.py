@@ -7,11 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, final
 
+from requorum.etcd.api.responses import Api, Member
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.restore import Restore
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.membership import voters_of
 from requorum.etcd.storage.wal.fork import Fork
+from requorum.etcd.tls.certificates import Certificates
 from requorum.etcd.versions import capabilities
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.clients import ClientState
@@ -22,16 +25,14 @@ from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import RunningEtcd
 from requorum.hosts.facts.machine.system import Machine
-from requorum.hosts.facts.marker import Baseline, Marker, Restore
+from requorum.hosts.facts.marker import Baseline, Marker
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.network.peers import Link
 from requorum.hosts.facts.pki import ca, certificate_requests, certificates
 from requorum.hosts.facts.pki.ca import NO_CA, Ca
 from requorum.hosts.facts.pki.certificate_requests import NO_REQUESTS, CertificateRequests
-from requorum.hosts.facts.pki.certificates import Certificates
 from requorum.hosts.facts.state import api as members
 from requorum.hosts.facts.state import v2_api
-from requorum.hosts.facts.state.api import Api, Member
 from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.facts.state.v2_api import NOT_QUERIED, V2
 from requorum.hosts.launchers.facts import preamble, service
@@ -40,35 +41,7 @@ from requorum.hosts.launchers.facts.service import Unit
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import filtered, harmless
-
-
-class MissingFactError(Exception):
-    """An operation needs a fact that the host did not report."""
-
-    def __init__(self, host: str, expected: str, found: str) -> None:
-        super().__init__(f"{host}: expected {expected}, found {found or 'no response'}")
-
-
-@dataclass(frozen=True, slots=True)
-class UnreachableHost:
-    """A host of the inventory that could not be surveyed."""
-
-    name: str
-    reason: str
-    advice: str
-    alive: bool = False
-    """An SSH server responded, but the login or a command failed. Such a host cannot be declared lost."""
-    jump: bool = False
-    """It was a jump host that responded, so nothing is known about the host itself."""
-    is_local: bool = False
-    """Requorum runs on this host, so SSH is not the cause."""
-    accepts_login: bool = False
-    """The login works, and only a setting of sshd or of the account keeps commands from running."""
-
-    @property
-    def responder(self) -> str:
-        """What responded, as a phrase that follows the host's name."""
-        return "is behind a jump host that responds" if self.jump else "responds"
+from requorum.run.unknown import MissingFactError
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,11 +15,13 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any
 
 from requorum.common.rescued import Rescued
+from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import checksums
 from requorum.etcd.config.model import EtcdConfig
-from requorum.etcd.identity import initial_cluster_id, initial_member_id
+from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import Replayed
+from requorum.run.diagnosis import RepairWork
 
 PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"
@@ -99,78 +101,8 @@ class Baseline:
         return self.runs and self.written
 
 
-@dataclass(frozen=True, slots=True)
-class RestoredMember:
-    host: str
-    name: str
-    peer_urls: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class Restore:
-    """What every host must agree on to restore one cluster. The first run fixes it. The field names are JSON keys."""
-
-    snapshot: str
-    """The snapshot's SHA-256."""
-    source: str
-    """Where the first run found the snapshot, as a value for `--restore`. For a replay, its files."""
-    members: tuple[RestoredMember, ...]
-    token: str = ""
-    """The `initial-cluster-token`. It is new for every restore, and empty until a run has begun the restore."""
-    bump: int = 0
-    """The amount by which the revision is raised; 0 for none."""
-    revision: int = 0
-    """The snapshot's revision, before any bump."""
-    absent: tuple[str, ...] = ()
-    """The other hosts of the inventory. They may come back with the old cluster's data."""
-    replayed: Replayed | None = None
-    """Set if the snapshot was made from a base and a WAL. A resumed run takes it from the hosts."""
-
-    @property
-    def hosts(self) -> tuple[str, ...]:
-        """The hosts that start from the snapshot."""
-        return tuple(member.host for member in self.members)
-
-    @property
-    def initial_cluster(self) -> str:
-        return ",".join(f"{member.name}={url}" for member in self.members for url in member.peer_urls)
-
-    @property
-    def member_ids(self) -> dict[str, int]:
-        return {member.host: initial_member_id(member.peer_urls, self.token) for member in self.members}
-
-    @property
-    def cluster_id(self) -> int:
-        return initial_cluster_id(self.member_ids.values())
-
-    def member_on(self, host: str) -> RestoredMember:
-        """Return a host's member. Raises KeyError if the host is not restored."""
-        return {member.host: member for member in self.members}[host]
-
-
-@dataclass(frozen=True, slots=True)
-class DatabaseBump:
-    """A revision bump that edits the survivor's database, and so keeps the IDs. The field names are JSON keys."""
-
-    cluster_id: int
-    revision: int
-    """The survivor's revision when the bump was decided."""
-    bump: int
-    """The amount by which the revision is raised."""
-
-
 UNFORCE_REPAIR = "unforce"
 """The name of the repair that removes the operator's own `--force-new-cluster`."""
-
-
-@dataclass(frozen=True, slots=True)
-class RepairWork:
-    """A repair that is part of a recovery. The field names are JSON keys."""
-
-    name: str
-    hosts: tuple[str, ...]
-    details: tuple[tuple[str, str], ...] = ()
-    """The keys and values that the repair needs in order to be resumed or undone."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
+from requorum.common.parsing.backup_names import BACKUP_PREFIX
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.system import BACKUP_PREFIX
 
 STAGING_PREFIX = f"{BACKUP_PREFIX}restore-"
 """Followed by a recovery ID, a dot and the stage. It is a stored format."""

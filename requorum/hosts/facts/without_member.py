@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from requorum.hosts.facts.host import UnreachableHost
+from requorum.run.unknown import UnreachableHost
 
 NO_MEMBER = "responds over SSH, but Requorum cannot identify an etcd member on it"
 """What to say of such a host, as a predicate. It is never called unreachable."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from requorum.hosts.changes import Change
 from requorum.hosts.diagnosis.addresses import new_settings
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.etcd import change_settings
+from requorum.run.change import Change
 
 
 def write_new_address(facts: HostFacts, cluster: Iterable[HostFacts]) -> list[Change]:

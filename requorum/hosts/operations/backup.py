@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.backup import (
     OTHER_FILES,
     CopyConfiguration,
@@ -23,8 +22,9 @@ from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.changes.files import RemoveFile, RestoreFile
 from requorum.hosts.changes.settings import ReloadSettings
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
 from requorum.hosts.facts.host import HostFacts
+from requorum.remote.probes.space import SEGMENT
+from requorum.run.change import Change
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
+from requorum.common.parsing.backup_names import ASIDE_PREFIX, BACKUP_PREFIX
+from requorum.etcd.alarms import NOSPACE
+from requorum.etcd.api.responses import Member
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
@@ -12,21 +15,21 @@ from requorum.etcd.storage.replayed import ExpectedState
 from requorum.etcd.storage.wal.log import Log
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import Capabilities, capabilities
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
 from requorum.hosts.changes.membership import DisarmNoSpace
 from requorum.hosts.changes.put_back import PutBackCopy, PutBackOpenFiles
 from requorum.hosts.changes.service import DisableEtcd, StallRestart, Start
 from requorum.hosts.changes.settings import EditSettings, ReloadSettings
 from requorum.hosts.changes.wal import Append, CommitWal, RestoreWal, VerifyOnCopy
-from requorum.hosts.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm, has_large_database, seconds_to_load
 from requorum.hosts.diagnosis.preflight.requirements import denied_directories, new_owner_of
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
-from requorum.hosts.facts.machine.system import ASIDE_PREFIX, BACKUP_PREFIX, COPY_PREFIX
-from requorum.hosts.facts.state.api import Member
+from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 
 def stop(facts: HostFacts) -> list[Change]:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.hosts.changes import Change
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.run.change import Change
 
 
 def fence_host(facts: HostFacts) -> list[Change]:

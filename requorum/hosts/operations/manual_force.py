@@ -6,10 +6,11 @@ from collections.abc import Mapping
 
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.settings import EditSettings, ReloadSettings, UnsetManagerVariable
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.service import MANAGER
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 
 def is_in_manifest(facts: HostFacts) -> bool:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import RemoveFile, RemoveUnfinished, WriteFile
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.lineage import dropped_by_force
@@ -17,8 +17,8 @@ from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline, Marker, id_of, line_of
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.run.change import Change
 
 
 def marker_for(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.etcd.api.responses import Member
 from requorum.etcd.versions import capabilities, numbers_of
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.membership import (
     AddMember,
     DisarmCorrupt,
@@ -17,7 +17,7 @@ from requorum.hosts.changes.membership import (
 )
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member
+from requorum.run.change import Change
 
 
 def has_learners(through: HostFacts, members: Iterable[HostFacts], *, forceable: bool = True) -> bool:

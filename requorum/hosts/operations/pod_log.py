@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.run.change import Change
 
 
 def save(facts: HostFacts, paths: BackupPaths, label: str) -> list[Change]:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.guard import EndGuard, StartGuard
 from requorum.hosts.changes.without_member import RunStopCommand
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
+from requorum.run.change import Change
 
 
 def stop(host: HostWithoutMember) -> list[Change]:

@@ -1,1 +1,1 @@
-"""The part of the plugin that is only for etcd on hosts."""
+"""What hosts add to the pytest plugin: the hosts of each step, the changes before the steps, and helpers for steps."""

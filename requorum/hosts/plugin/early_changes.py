@@ -17,7 +17,6 @@ from requorum.audit.journal.records import Planned, PlannedStep, StepBegan, Step
 from requorum.common import invocation
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
-from requorum.hosts.changes.base import Change
 from requorum.hosts.diagnosis.assessment.selection import select_history
 from requorum.hosts.diagnosis.hazards.blockers import find_blockers
 from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended, processes_to_save
@@ -32,17 +31,14 @@ from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.registry import means_of
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
+from requorum.plugin.cluster import EarlyChangeError
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.confirm import FRESH_SECONDS, NotConfirmedError, ask
 from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.screen import Write
-from requorum.remote.errors import AdvisedError
+from requorum.run.change import Change
 
 EarlyChange = Callable[[Run, pytest.Config, Write], None]
-
-
-class EarlyChangeError(AdvisedError):
-    """The change has failed on some host."""
 
 
 def _confirm_and_lock(run: Run, config: pytest.Config, write: Write, describe: Callable[[Run], str]) -> None:

@@ -21,10 +21,10 @@ from _pytest.python import importtestmodule
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Record
 from requorum.common.threads import start_daemon
+from requorum.hosts.plugin.targets import targets
 from requorum.hosts.recovery.run import Run
 from requorum.plugin import options
 from requorum.plugin.output.confirm import EarlyResults, SiteSteps
-from requorum.plugin.scheduling import selection
 from requorum.plugin.scheduling.concurrent import bind
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Failure, StepFailedError
@@ -65,7 +65,7 @@ def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[.
     first_site = min((step.number for step in run.local_state.get(SiteSteps) or ()), default=float("inf"))
     for function in sorted(functions, key=lambda one: getattr(one, ATTRIBUTE).number):
         step: Step = getattr(function, ATTRIBUTE)
-        if hosts := [str(host) for host in selection.targets(run, step)]:
+        if hosts := [str(host) for host in targets(run, step)]:
             if not (step.read_only and step.blocks) or step.number > first_site:
                 return
             yield function, hosts

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from requorum.hosts import operations
-from requorum.hosts.changes import Change
 from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
+from requorum.hosts.plugin.waiting import wait_until_writable
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.joins.join import dropped_voter, require_no_other_voters
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note
-from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until_writable
+from requorum.plugin.steps.waiting import becomes_true, wait_for
+from requorum.run.change import Change
 from requorum.run.executor import Executor
 
 ForceCopy = Callable[[], list[Change]]

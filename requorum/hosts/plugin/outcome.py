@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common import invocation
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.facts.host import UnreachableHost
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.discovery.questions import advise_completion
 from requorum.hosts.procedures.registry import Procedures
@@ -15,9 +14,11 @@ from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.layout import sentence
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.unknown import UnreachableHost
 
 
-def describe_unfenced(run: Run, final: Diagnosis) -> list[str]:
+def describe_unfenced(run: Run, final: HostDiagnosis) -> list[str]:
     """Return a warning about removed members that came back during the recovery, too late to be fenced."""
     late = [name for name in final.unfenced if name not in run.reached]
     if not late or not Procedures(run).leading.must_end_serving:

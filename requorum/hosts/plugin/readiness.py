@@ -7,14 +7,14 @@ from contextlib import suppress
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.recovery.readiness import DeferredError, assumed_outages, describe_outage
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.recovery.readiness import assumed_outages, describe_outage
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.step import StepSkippedError, current_step, note
-
-NO_PRECONDITIONS = "the step has no preconditions"
+from requorum.run.deferred import NO_PRECONDITIONS, DeferredError
+from requorum.run.verdict import Verdict
 
 _SITUATIONS: dict[str, str] = {
     Role.STALE_MEMBERS: "needs a removed member",
@@ -39,7 +39,7 @@ def _needs_no_outage(step: Step) -> bool:
     return Verdict.HEALTHY in step.when and step.on == Role.CONTROL_NODE
 
 
-def _outages(run: Run, step: Step) -> list[tuple[Diagnosis, tuple[str, ...]]]:
+def _outages(run: Run, step: Step) -> list[tuple[HostDiagnosis, tuple[str, ...]]]:
     """Return the outages in which a step runs, each with its hosts. Lost quorum asks the most, so it is preferred."""
     found = []
     for outage in assumed_outages(run.inventory, run.current_diagnosis, run.reached):

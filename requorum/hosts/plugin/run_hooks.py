@@ -3,30 +3,38 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import cast
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.facts.without_member import hosts_without_member
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
 from requorum.hosts.plugin import early_steps as early
 from requorum.hosts.plugin import outcome, steps, survey
 from requorum.hosts.plugin.fetching import finish_fetching
+from requorum.hosts.plugin.readiness import ReadinessRunner
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
 from requorum.hosts.recovery.background import Background
 from requorum.hosts.recovery.backups.fetch import BackgroundFetch
 from requorum.hosts.recovery.joins.emptied import add_learned_joiners, find_late_hosts
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey import wal_cache
 from requorum.hosts.survey.describe import describe_commands
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import RunHooks
 from requorum.plugin.steps.definition import Step
 from requorum.run.description import Item
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.unknown import UnreachableHost
 
 
 class HostRunHooks(RunHooks):
     def __init__(self, run: Run) -> None:
         self._run = run
+
+    def register_plugins(self, config: pytest.Config) -> None:
+        config.pluginmanager.register(ReadinessRunner(self._run))
 
     def run_early_steps(self, config: pytest.Config) -> bool:
         return early.run_early_steps(config, self._run)
@@ -40,11 +48,26 @@ class HostRunHooks(RunHooks):
         add_learned_joiners(self._run, step.number)
         return "The host is left out." if host in find_late_hosts(self._run, step.number, step.on) else ""
 
+    def prepare_site_test(self, host: str) -> str:
+        add_learned_joiners(self._run)
+        surveyed = self._run.all_hosts.get(host)
+        if isinstance(surveyed, HostWithoutMember):
+            return f"{host} {NO_MEMBER}: {surveyed.reason}"
+        if isinstance(surveyed, UnreachableHost):
+            return f"{host} is unreachable{'' if surveyed.is_local else ' over SSH'}: {surveyed.reason}"
+        return ""
+
     def end_steps(self, write: Write) -> None:
         if background := self._run.resources.get(Background):
             background.close()
         if fetching := self._run.resources.by_type.pop(BackgroundFetch, None):
             finish_fetching(fetching, write)
+
+    def export_caches(self) -> bytes:
+        return wal_cache.export()
+
+    def inherit_caches(self, exported: bytes) -> None:
+        wal_cache.inherit(exported)
 
     def begin_worker(self) -> None:
         locks.share_host_locks(self._run)
@@ -83,4 +106,4 @@ class HostRunHooks(RunHooks):
         return f"\n{reason}, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
 
     def describe_dangers(self, final: Diagnosis) -> list[str]:
-        return outcome.describe_unfenced(self._run, final)
+        return outcome.describe_unfenced(self._run, cast(HostDiagnosis, final))

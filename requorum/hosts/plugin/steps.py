@@ -6,15 +6,15 @@ from contextlib import suppress
 from dataclasses import replace
 
 from requorum.audit.journal.file import JournalError
+from requorum.common.wording import LogAdvice
 from requorum.hosts.diagnosis.ending import describe_ending
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.diagnosis.wording import LogAdvice
 from requorum.hosts.facts.state import service_log
 from requorum.hosts.plugin import full_disks
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.layout import unique
 from requorum.plugin.steps.failure import Failure
 from requorum.remote import RemoteError
+from requorum.run.verdict import Verdict
 
 
 def reword_writable(run: Run, text: str) -> str:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import has_restored_data
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.layout import table
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 SLOW_HOST_SECONDS = 1.0
 _READS = {"facts": "to respond", "data": "to send its WAL and database", "ports": "to probe the unreachable members"}

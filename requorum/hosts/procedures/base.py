@@ -10,16 +10,15 @@ from abc import abstractmethod
 from collections.abc import Callable, Collection
 from copy import copy
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.run import Run
 from requorum.run.description import Description
-from requorum.run.description import Item as Item
 
 
 class Procedure(Description[Run]):
     """A procedure on hosts, with its part in the diagnosis. Its steps are in runbook/."""
 
-    def knowing(self, found: Diagnosis) -> Procedure:
+    def knowing(self, found: HostDiagnosis) -> Procedure:
         """Return this procedure for a view of the run that has this diagnosis."""
         other = copy(self)
         other.run = self.run.with_diagnosis(found)
@@ -34,11 +33,11 @@ class Procedure(Description[Run]):
         """Return how hosts get back the configuration that they have lost, if this procedure knows a way."""
         return ""
 
-    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis | None:
+    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis | None:
         """Return this procedure's own verdict, if it has one. `ordinary` computes that of a recovery."""
         return None
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles."""
         return found
 
@@ -50,7 +49,7 @@ class Procedure(Description[Run]):
         """Do the costly work on copies that a recovery needs before its confirmation. Return whether to diagnose again."""
         return False
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Return the final diagnosis with this procedure's decisions, from which the marker is made."""
         return found
 

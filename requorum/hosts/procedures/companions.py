@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember, hosts_without_member
-from requorum.hosts.procedures.base import Item
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.run.description import COMPANIONS, Item
+from requorum.run.verdict import Verdict
 
-COMPANIONS = "Programs"
-"""The label of the item. Programs come and go, so it is not binding."""
 _STOPPED = (Role.OTHERS, Role.STALE_MEMBERS, Role.EMPTIED, Role.RESTORED, Role.BUMPED, Role.PROBED_MEMBERS)
 
 

@@ -7,26 +7,18 @@ from collections.abc import Iterator, Sequence
 from requorum.common import invocation
 from requorum.etcd.bump import Bump
 from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, emptied_hosts, hosts_without_member
-from requorum.hosts.procedures.base import Item
-from requorum.hosts.procedures.companions import COMPANIONS, describe_companions, find_stopped_hosts
+from requorum.hosts.procedures.companions import describe_companions, find_stopped_hosts
 from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member
 from requorum.hosts.recovery.joins.emptied import find_hosts_to_learn
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.run.description import PROTECTION, REASON, REVISION, Item
 from requorum.run.patroni.plan import PatroniPlan
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
-_PROTECTION = "Protect"
-"""The label of what keeps another cluster away from the survivor. It depends on which of them is running at the moment."""
-TAKEN, REVISION = "Taken", "Revision"
-"""The labels of a snapshot's age and of the bump. Their numbers can grow."""
-_REASON = "Reason"
-"""The label of why a host is left out. It may have a number that changes, such as the free space."""
-NOT_BINDING = (COMPANIONS, _PROTECTION, TAKEN, REVISION, _REASON)
-"""The labels of the items that may change without voiding a confirmation."""
 
 
 def membership_changes(run: Run) -> Iterator[Item]:
@@ -79,20 +71,20 @@ def about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
     return [(label, f"{', '.join(hosts)}. {text}")] if hosts else []
 
 
-def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
+def _other_cluster(diagnosis: HostDiagnosis) -> Iterator[Item]:
     yield from about(
         diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
     )
     if diagnosis.is_survivor_exposed:
-        yield _PROTECTION, f"etcd on {diagnosis.survivor} will be stopped even before that, to protect its data."
+        yield PROTECTION, f"etcd on {diagnosis.survivor} will be stopped even before that, to protect its data."
     if diagnosis.stopped_after_abort:
         yield (
-            _PROTECTION,
+            PROTECTION,
             f"{invocation.name('abort')} will not start the other cluster again. It could harm the survivor or its clients.",
         )
 
 
-def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
     yield from about(to_fence, "Fence", FENCE_NOTICE)
     if not to_fence and not emptied_hosts(run.survey):
@@ -105,7 +97,7 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     yield from without_member(run)
     left_out = [name for name in diagnosis.missing if any(problem.host == name for problem in diagnosis.left_out)]
     yield from about(left_out, "Left out", "The cluster will serve without such a host until a later run lets it join.")
-    yield from ((_REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)
+    yield from ((REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)
     yield from unreachable_client_hosts(run)
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
     yield from about(removed, "Remove", "These entries will be removed from the member list.")
@@ -143,7 +135,7 @@ def unreachable_client_hosts(run: Run) -> list[Item]:
     return about(run.unreachable_client_hosts, "No SSH", later)
 
 
-def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+def _stale_members(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     emptied = [n for n in diagnosis.stale_members if n in run.reached and is_freshly_bootstrapped(run.reached[n])]
     with_data = [name for name in diagnosis.stale_members if name not in emptied]
     for hosts, label, text in (
@@ -167,7 +159,7 @@ def _is_fenced(run: Run, name: str) -> bool:
     return name in run.reached and run.reached[name].fenced
 
 
-def _joins(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+def _joins(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     new = run.hosts(Role.NEW_MEMBERS)
     yield from about(new, "Rejoin", "Old data there will be moved aside, never deleted.")
     listed = [name for name in diagnosis.joiners if name not in new]

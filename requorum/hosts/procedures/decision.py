@@ -13,24 +13,26 @@ from functools import cache
 from requorum.common.consent import LossKind
 from requorum.common.decisions import UNDECIDED
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.manual_edits import check_runbook_knows_runtime
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.hosts.diagnosis.verdict.result import ChosenForce
-from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import without_login
 from requorum.hosts.procedures.joiners import leave_out_unfit
+from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
 from requorum.hosts.procedures.repair import Repairable
 from requorum.hosts.recovery.backups.fetch import check_reports_location
 from requorum.hosts.recovery.run import Login, Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.offline.backups.snapshot_file import read_users
-from requorum.run.outlook import add_decisions, look_ahead
+from requorum.run.diagnosis import ChosenForce
+from requorum.run.outlook import add_decisions
 
 
-def give_verdict(run: Run) -> Diagnosis:
+def give_verdict(run: Run) -> HostDiagnosis:
     """Return the verdict, the roles and the repairs. This is repeated for each survey until the cluster has settled."""
     run = run.with_diagnosis(None)
     procedures = Procedures(run).all
@@ -44,7 +46,7 @@ def give_verdict(run: Run) -> Diagnosis:
     return add_client_hosts(run.inventory, run.with_diagnosis(found).survey, run.client_hosts, found)
 
 
-def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis:
+def decide(run: Run, verdict: HostDiagnosis, notes: Sequence[str] = ()) -> HostDiagnosis:
     """Return the diagnosis that the run acts on. `verdict` is from `give_verdict`, and `notes` end the evidence."""
     run = run.with_diagnosis(verdict)
     found, denials = _complete(run, verdict)
@@ -57,7 +59,7 @@ def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis
     return replace(found, proof=(*found.proof, *notes))
 
 
-def _complete(run: Run, verdict: Diagnosis) -> tuple[Diagnosis, list[Problem]]:
+def _complete(run: Run, verdict: HostDiagnosis) -> tuple[HostDiagnosis, list[Problem]]:
     """Return a verdict with what the login check, the platforms and the procedures add, and the failed logins."""
     auth_enabled, denials = _check_login(run.with_diagnosis(verdict))
     denials = without_login.complete_denials(run, verdict, denials)
@@ -70,7 +72,7 @@ def _complete(run: Run, verdict: Diagnosis) -> tuple[Diagnosis, list[Problem]]:
     return conclude(run, found), denials
 
 
-def conclude(run: Run, found: Diagnosis) -> Diagnosis:
+def conclude(run: Run, found: HostDiagnosis) -> HostDiagnosis:
     """Return a verdict with each procedure's plan and obstacles."""
     for procedure in Procedures(run).all:
         found = procedure.knowing(found).conclude(found)
@@ -79,7 +81,7 @@ def conclude(run: Run, found: Diagnosis) -> Diagnosis:
     return _without_needless_force(run, found)
 
 
-def _without_needless_force(run: Run, found: Diagnosis) -> Diagnosis:
+def _without_needless_force(run: Run, found: HostDiagnosis) -> HostDiagnosis:
     """Withdraw the advice to name a survivor if that flag would also force an intact majority.
 
     The evidence is then about other hosts. It does not explain why the majority fails, so that has to be resolved first.
@@ -122,7 +124,7 @@ def _check_login(run: Run) -> tuple[bool, list[Problem]]:
     return LoginCheck(etcd.auth, run.remotes, run.reached, found, users, etcd.keep_tail).run()
 
 
-def _refuse_missing_steps(run: Run, found: Diagnosis) -> Diagnosis:
+def _refuse_missing_steps(run: Run, found: HostDiagnosis) -> HostDiagnosis:
     """Let an unknown repair or runtime replace all other problems, because their remedies do not allow for it."""
     problems = tuple(unknown_repairs(run))
     if run.mode != "checks":
@@ -134,7 +136,7 @@ def _refuse_missing_steps(run: Run, found: Diagnosis) -> Diagnosis:
     return replace(found, problems=(), advice=()).refused(problems)
 
 
-def _add_outlook(run: Run, found: Diagnosis, denials: Sequence[Problem]) -> Diagnosis:
+def _add_outlook(run: Run, found: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:
     outlook = look_ahead(run, (found.rollback or found).problems, lambda other: (*denials, *find_problems(other)))
     if not (advice := outlook.advice(run.mode)):
         return found

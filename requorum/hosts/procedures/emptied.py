@@ -6,7 +6,7 @@ from requorum.hosts.changes.guard import EndGuard, TryStart
 from requorum.hosts.diagnosis.preflight.hosts import check_host
 from requorum.hosts.facts.clients import client_roles
 from requorum.hosts.facts.cluster_addresses import fits_cluster
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import EmptiedHost
 from requorum.hosts.launchers.discovery.emptied_facts import search_data
 from requorum.hosts.launchers.scripts.checks import check_launcher_scripts
@@ -17,6 +17,7 @@ from requorum.hosts.recovery.joins.emptied import add_joiner, read_learned
 from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
 from requorum.run.executor import Executor
+from requorum.run.unknown import MissingFactError
 
 
 class TrialStart:

@@ -7,20 +7,20 @@ from dataclasses import replace
 
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.hosts.diagnosis.assessment.histories import History, group_by_history, identity
 from requorum.hosts.diagnosis.assessment.hosts import Standing, as_stopped
 from requorum.hosts.diagnosis.assessment.means import HISTORIES, Compare
 from requorum.hosts.diagnosis.assessment.selection import ask_for_choice, compare_histories
 from requorum.hosts.diagnosis.lineage import own_id
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.procedures.base import Item
 from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member, diagnosis_of
 from requorum.hosts.recovery.roles import Roles
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.histories import HistoryComparison
+from requorum.run.description import Item
 
 
 class HistoryRepair(Repair):
@@ -30,7 +30,7 @@ class HistoryRepair(Repair):
     title = "Discard the other histories"
     steps_file = "test_manual_attempts.py"
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Record what is discarded, and forget any data that the operator has since chosen to keep."""
         if not self.may_begin:
             return super().diagnose(found)

@@ -9,14 +9,14 @@ from dataclasses import replace
 from requorum.audit.journal.records import HostSurveyed, VerdictGiven
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
+from requorum.common.wording import as_sentence, lines
+from requorum.etcd.alarms import CORRUPT, NOSPACE
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.remembered import recall_decisions
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.diagnosis.wording import as_sentence, lines
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
 from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
+from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import Procedures, check_backups
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
@@ -30,17 +30,16 @@ from requorum.hosts.survey.describe import (
 )
 from requorum.hosts.survey.surveyor import Attempt, ReprovisionedError, UndiscoveredError
 from requorum.inventory.amend import advise_hosts_block
+from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
-from requorum.run.outlook import look_ahead
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
 
 BUSY_SECONDS = 90.0
 """How long the survey waits for a change that another run is still applying."""
-
-SETTLE_SECONDS = 15.0
-"""How long the survey waits for running members to elect a leader: several election timeouts."""
 
 
 class UnansweredError(UndiscoveredError):

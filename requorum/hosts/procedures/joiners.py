@@ -13,13 +13,14 @@ from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.preflight.capacity import check_quota
 from requorum.hosts.diagnosis.preflight.hosts import check_binaries, check_joinable, check_storage, foreign_ports
 from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, port_conflicts
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.registry import Authority, uncorrected
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.run import Run
+from requorum.run.verdict import Verdict
 
 
-def leave_out_unfit(run: Run, found: Diagnosis, decide_again: Callable[[Run], Diagnosis]) -> Diagnosis:
+def leave_out_unfit(run: Run, found: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]) -> HostDiagnosis:
     """Return a diagnosis without the joiners that have obstacles, or a refusal if nothing is gained without them."""
     if not found.joiners or found.restore or found.rollback or found.verdict is Verdict.UNDELETE:
         return found
@@ -52,7 +53,7 @@ def find_obstacles(run: Run, name: str) -> Iterator[Problem]:
         yield from port_conflicts(facts)
 
 
-def _is_worthwhile(run: Run, without: Diagnosis, unfit: set[str]) -> bool:
+def _is_worthwhile(run: Run, without: HostDiagnosis, unfit: set[str]) -> bool:
     """Return whether the run can fence these hosts, and does more than take them out of a cluster that serves."""
     hosts = [run.reached[name] for name in unfit]  # systemd does not load the fence of a masked unit.
     if any(check_not_masked(f) or f.machine.backup_room.is_full for f in hosts):

@@ -9,7 +9,7 @@ from requorum.etcd.config.manual_force import unforced_files, without_manual_for
 from requorum.etcd.config.model import ConfigError
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG
 from requorum.hosts.facts.marker import UNFORCE_REPAIR
@@ -28,6 +28,7 @@ from requorum.hosts.procedures.restart_order import (
 )
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.recovery.run import Run
+from requorum.remote.probes.files import parse_files
 
 
 class ManualForceRepair(Repair):
@@ -96,7 +97,7 @@ class ManualForceRepair(Repair):
                 )
                 yield Problem("forced-by-hand", name, summary)
 
-    def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
         """Return the places from which the flag cannot be removed safely."""
         remedy = "Remove it by hand, and do not restart etcd. If it is in a unit, run:\n  systemctl daemon-reload"
         problems = []
@@ -127,9 +128,7 @@ class ManualForceRepair(Repair):
         paths = [path for path in facts.unit.forces if path != MANAGER and path not in facts.conf.texts]
         if not paths or facts.advisor.restarts_on_edit:  # Its manifest is known under another path while it is parked.
             return {}
-        return config_files.parse(
-            self.run.remotes[facts.name].run(config_files.command(paths), seconds=30).stdout
-        ).texts
+        return parse_files(self.run.remotes[facts.name].run(config_files.command(paths), seconds=30).stdout).texts
 
     def _why_not_removable(self, facts: HostFacts) -> str:
         try:

@@ -7,12 +7,14 @@ from dataclasses import replace
 
 from requorum.audit.report.terms import RECOVERY
 from requorum.hosts import operations
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import consequences
-from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.recovery.joins.emptied import find_hosts_to_learn
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.describe import is_past_no_return
+from requorum.run.description import Item
+from requorum.run.verdict import Verdict
 
 _CHOSEN_FORCE = (
     "The forced start is your choice: a majority of the members has intact data, so Requorum does not recommend it. "
@@ -25,7 +27,7 @@ class RecoveryProcedure(Procedure):
 
     terms = RECOVERY
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Keep an approved plan's survivor if the diagnosis chose another only for being the leader now."""
         chosen, approved = self.run.reached.get(found.survivor), self.run.approved_survivor
         is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
@@ -51,7 +53,7 @@ class RecoveryProcedure(Procedure):
         return {"survivor": (self.survivor,)}
 
 
-def _point_of_no_return(run: Run, diagnosis: Diagnosis, *, has_site_steps: bool) -> str:
+def _point_of_no_return(run: Run, diagnosis: HostDiagnosis, *, has_site_steps: bool) -> str:
     survivor = run.reached.get(diagnosis.survivor)
     if is_past_no_return(survivor):
         return "The point of no return has passed: the member list has changed. This recovery cannot be rolled back."

@@ -10,7 +10,7 @@ from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.hosts.clients.patroni.fixture import add_patroni
 from requorum.hosts.diagnosis.assessment.means import Means
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.abort.procedure import AbortProcedure
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.bump.rules import add_forced_bump
@@ -38,7 +38,7 @@ REPAIRS: list[type[Repair]] = [
 ]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
 
-FOLLOW_UPS: list[Callable[[Run], Diagnosis]] = [add_forced_bump, add_patroni]
+FOLLOW_UPS: list[Callable[[Run], HostDiagnosis]] = [add_forced_bump, add_patroni]
 """Each adds the plan of work that accompanies a procedure, after all procedures have concluded."""
 
 

@@ -15,14 +15,14 @@ from requorum.audit.journal.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.report.terms import REPAIR
 from requorum.common import bundle, invocation
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.facts.marker import RepairWork
-from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.companions import describe_companions
-from requorum.hosts.recovery.roles import CONTROL_NODE, LocalRole, Roles, role
-
-REPAIR_ROLE = "repair "
-"""In plan.json, the hosts of a repair have this role, followed by its name."""
+from requorum.hosts.recovery.roles import Roles, role
+from requorum.run.description import Item
+from requorum.run.diagnosis import RepairWork
+from requorum.run.roles import CONTROL_NODE, REPAIR_ROLE, LocalRole
+from requorum.run.verdict import Verdict
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ class Repair(Procedure):
         """Return what a resumed run or an abort cannot find out again. The marker keeps the first value of each key."""
         return {}
 
-    def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
         """Return why the repair must not be made."""
         return ()
 
@@ -145,10 +145,10 @@ class Repair(Procedure):
         in_order = tuple(name for name in present if name in hosts)
         return RepairWork(self.name, in_order, tuple(sorted(details.items()))) if in_order else None
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         return self._with_work(found, self._pending())
 
-    def _with_work(self, found: Diagnosis, work: RepairWork | None) -> Diagnosis:
+    def _with_work(self, found: HostDiagnosis, work: RepairWork | None) -> HostDiagnosis:
         if work is None:
             return found
         return replace(
@@ -158,7 +158,7 @@ class Repair(Procedure):
             repairs=(*found.repairs, work),
         )
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the obstacles or, in an abort, what is undone and whether that is still possible."""
         if not self.applies():
             return found

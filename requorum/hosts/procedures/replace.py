@@ -8,16 +8,18 @@ from dataclasses import replace
 from requorum.common import bundle
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import rerun_with
+from requorum.etcd.alarms import CORRUPT
 from requorum.hosts.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, REQUESTED
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.verdict.restart import RestartPlan
-from requorum.hosts.diagnosis.wording import rerun_with
-from requorum.hosts.facts.marker import RepairWork
-from requorum.hosts.procedures.base import Item
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.repair import Repair
+from requorum.run.description import Item
+from requorum.run.diagnosis import RepairWork
+from requorum.run.verdict import Verdict
 
 _ALARM_STEPS = "test_corrupt_alarm.py"
 
@@ -27,9 +29,9 @@ class ReplaceMembers(Repair):
 
     name = REPLACE
     title = "Replace damaged or diverged members"
-    steps_file = "test_replace_members.py"
+    steps_file = bundle.REPLACE_STEPS
 
-    def _alarmed(self, found: Diagnosis) -> list[str]:
+    def _alarmed(self, found: HostDiagnosis) -> list[str]:
         reached = self.run.reached
         return [name for name in found.members or reached if has_alarm(reached[name], CORRUPT)]
 
@@ -37,7 +39,7 @@ class ReplaceMembers(Repair):
     def _has_alarm(self) -> bool:
         return bool(self._alarmed(self.run.current_diagnosis))
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Record each replacement under its member ID, which the new member will not have."""
         must_start = found.verdict in (Verdict.LOST, Verdict.RESTARTABLE) and found.survivor in self._alarmed(found)
         if must_start and not (bundle.ROOT / "runbook" / _ALARM_STEPS).is_file():
@@ -67,7 +69,7 @@ class ReplaceMembers(Repair):
             repairs=(*found.repairs, RepairWork(self.name, in_order, tuple(sorted(details.items())))),
         )
 
-    def _unavailable(self, found: Diagnosis) -> Iterator[Problem]:
+    def _unavailable(self, found: HostDiagnosis) -> Iterator[Problem]:
         """Yield what a runbook without the steps cannot do. Its ordinary steps do replace a member that is declared lost."""
         reasons = {one.host: f"{one.reason} {one.evidence}".strip() for one in found.replaced}
         for host in self.run.inventory.etcd.hosts:

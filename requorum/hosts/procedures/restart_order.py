@@ -10,10 +10,11 @@ from enum import Enum, auto
 
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.hosts.diagnosis.lineage import own_id
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.operations.membership import has_learners
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.recovery.run import Run
+from requorum.run.verdict import Verdict
 
 PAUSE_NOTICE = "Writes will pause during each restart, because the other members will be too few for a quorum."
 
@@ -27,7 +28,7 @@ class Moment(Enum):
     AFTER_JOINS = auto()
 
 
-def diagnosis_of(roles: Roles | Run) -> Diagnosis:
+def diagnosis_of(roles: Roles | Run) -> HostDiagnosis:
     return roles.diagnosis if isinstance(roles, Roles) else roles.current_diagnosis
 
 

@@ -10,19 +10,21 @@ from dataclasses import replace
 
 from requorum.common import bundle
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.hosts.diagnosis.preflight.authentication import denial
 from requorum.hosts.diagnosis.preflight.stopped import START
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.diagnosis.wording import lines
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.registry import means_of
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.without_login import without_denials
+from requorum.run.verdict import Verdict
 
 _STEPS = "test_without_login.py"
 _LEAVE_OUT = "If you do not have these credentials, remove etcd.auth. Stopped members can be started without a login."
 
 
-def diagnose_start(run: Run) -> Diagnosis | None:
+def diagnose_start(run: Run) -> HostDiagnosis | None:
     """Return the diagnosis if running members deny access, and all that is needed is a start. Otherwise return None."""
     if run.inventory.etcd.auth or not _find_denials(run):
         return None
@@ -30,7 +32,7 @@ def diagnose_start(run: Run) -> Diagnosis | None:
     return replace(diagnosis, lacks_login=True) if _is_only_a_start(run, diagnosis) else None
 
 
-def complete_denials(run: Run, diagnosis: Diagnosis, denials: list[Problem]) -> list[Problem]:
+def complete_denials(run: Run, diagnosis: HostDiagnosis, denials: list[Problem]) -> list[Problem]:
     """Return why the run has no login. `denials` come from the login check, which does not see those of the survey."""
     if diagnosis.lacks_login:
         return _find_denials(run)
@@ -39,7 +41,7 @@ def complete_denials(run: Run, diagnosis: Diagnosis, denials: list[Problem]) -> 
     return denials
 
 
-def can_do_without(run: Run, diagnosis: Diagnosis, denials: Sequence[Problem]) -> bool:
+def can_do_without(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> bool:
     """Return whether the run continues despite these denials. Wrong credentials are more likely a mistake, and stop it."""
     return bool(denials) and run.inventory.etcd.auth is None and _is_only_a_start(run, diagnosis)
 
@@ -48,7 +50,7 @@ def _find_denials(run: Run) -> list[Problem]:
     return [denial(facts, None, facts.api.error) for facts in run.reached.values() if facts.api.denied]
 
 
-def _is_only_a_start(run: Run, diagnosis: Diagnosis) -> bool:
+def _is_only_a_start(run: Run, diagnosis: HostDiagnosis) -> bool:
     """Return whether the run starts members or finishes such a start, and has no other work."""
     if run.mode in ("checks", "abort") or run.is_restoring or run.request.undelete is not None:
         return False

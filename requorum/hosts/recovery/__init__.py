@@ -1,1 +1,1 @@
-"""One run: the survey, roles, locks, and the objects behind the fixtures."""
+"""A run on hosts: its connections, roles and locks, its backups and joins, and the objects behind the fixtures."""

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.hosts.recovery.run import Run
 from requorum.remote import CONTROL_NODE_LABEL, LocalRunner
 from requorum.remote.testinfra import Service, TestinfraHost
+from requorum.run.roles import CONTROL_NODE
+from requorum.run.unknown import MissingFactError
 
 
 class _Manifest:

@@ -1,4 +1,4 @@
-"""The locks that keep two runs from changing one cluster: one on the control node, and one on each host."""
+"""The lock on each host that keeps two runs from changing one cluster, even from different control nodes."""
 
 from __future__ import annotations
 
@@ -14,20 +14,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError, harmless
 from requorum.remote import lock as hostlock
 from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
-from requorum.remote.control_lock import Lock, LockedError
+from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock
-from requorum.run.base_run import BaseRun
-
-
-def take_lock(run: BaseRun, *, seconds: float) -> None:
-    """Take the cluster's lock on the control node. Raises LockedError."""
-    holder = f"run {run.name} by {run.operator}, since {run.since}"
-    run.lock = Lock(run.folder.parent / ".lock").take(holder, seconds=seconds)
-
-
-def share_lock(run: BaseRun) -> None:
-    """Share the controller's lock, in a worker. Raises LockedError."""
-    run.lock = Lock(run.folder.parent / ".lock").share()
 
 
 def share_host_locks(run: Run) -> None:

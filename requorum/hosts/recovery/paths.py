@@ -1,7 +1,7 @@
 """The fixed paths on a host that steps inspect with `host.file`."""
 
+from requorum.common.parsing.backup_names import BACKUP_STEM
 from requorum.common.parsing.backup_names import SUMS as CHECKSUMS
-from requorum.hosts.facts.machine.system import BACKUP_STEM
 from requorum.hosts.facts.marker import FORCED_PATH as FORCE_MARKER
 from requorum.hosts.facts.marker import PATH as RECOVERY_MARKER
 from requorum.hosts.facts.pki.certificate_requests import FOLDER as CERTIFICATE_REQUESTS

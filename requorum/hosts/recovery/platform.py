@@ -6,18 +6,18 @@ from pathlib import PurePosixPath
 from typing import ClassVar, Generic, TypeVar
 
 from requorum.common.problems import Problem
-from requorum.hosts.changes.base import Change
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.remote import Output
+from requorum.run.change import Change
 
 RunT = TypeVar("RunT")
 """`hosts.recovery.run.Run`. It is a parameter because the run holds its platforms, and so imports this module."""
 
 
 class Platform(Generic[RunT]):
-    """What the engine and the generic steps need from a platform. Every method does nothing unless it is overridden.
+    """What a run and the generic steps need from a platform. Every method does nothing unless it is overridden.
 
     Editing endpoints and restarting clients is not part of this interface. Each platform has its own steps and fixture for
     that, because their place in the runbook matters. Instances are pickled for the xdist workers.
@@ -51,7 +51,7 @@ class Platform(Generic[RunT]):
         """Return the platform's state on the control node, for `Run.local_state`. Called after the hosts are surveyed."""
         return None
 
-    def amend_diagnosis(self, run: RunT, diagnosis: Diagnosis) -> Diagnosis:
+    def amend_diagnosis(self, run: RunT, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Return the diagnosis with any work added that is pending on the control node."""
         return diagnosis
 

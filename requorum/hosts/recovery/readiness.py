@@ -9,24 +9,20 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.hosts.diagnosis.verdict.members import may_join
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.inventory import Inventory
+from requorum.run.verdict import Verdict
 
-NEEDS_LOST_QUORUM = "needs lost quorum"
 _SMALLEST_WITH_SPARE = 3
 """The fewest members that keep their quorum when one fails."""
 
 
-class DeferredError(Exception):
-    """A condition cannot be evaluated in an assumed outage. The message says why. This is not a failure."""
-
-
-def assumed_outages(inventory: Inventory, healthy: Diagnosis, reached: Collection[str]) -> list[Diagnosis]:
+def assumed_outages(inventory: Inventory, healthy: HostDiagnosis, reached: Collection[str]) -> list[HostDiagnosis]:
     """Return a loss of quorum with each member as the survivor, followed by the failure of each single member."""
     members = healthy.members
 
-    def outage(verdict: Verdict, remaining: tuple[str, ...]) -> Diagnosis:
+    def outage(verdict: Verdict, remaining: tuple[str, ...]) -> HostDiagnosis:
         others = tuple(name for name in reached if name not in remaining)
         joiners = tuple(name for name in others if may_join(inventory, name))
         missing = tuple(name for name in inventory.host_names if name not in (*remaining, *joiners))
@@ -39,7 +35,7 @@ def assumed_outages(inventory: Inventory, healthy: Diagnosis, reached: Collectio
     return outages
 
 
-def describe_outage(outage: Diagnosis) -> str:
+def describe_outage(outage: HostDiagnosis) -> str:
     if outage.verdict is Verdict.LOST:
         return f"Assuming that quorum is lost and {outage.survivor} is the survivor."
     return f"Assuming that {', '.join(outage.others)} has failed and the cluster has quorum."

@@ -7,24 +7,25 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 
-from requorum.hosts.diagnosis.bump import BumpPlan
+from requorum.etcd.bump import DatabaseBump
+from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm, has_large_database, is_out_of_space
 from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.hosts.diagnosis.rollback import RollbackPlan
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import is_bump_pending
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import client_roles
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import DatabaseBump, Restore
 from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.hosts.operations.membership import has_learners
 from requorum.inventory import Inventory
+from requorum.run.diagnosis import BumpPlan
+from requorum.run.roles import CONTROL_NODE, LocalRole
+from requorum.run.verdict import Verdict
 
-CONTROL_NODE = "bastion"
-"""The host name of the machine that runs Requorum, as stored in step ids and journals."""
 _LATE_BUMP = "test_bump_revision"
 """The step that bumps after the forced start. A plan that was approved with it keeps that order."""
 
@@ -148,13 +149,6 @@ class Role(str, Enum):
         return self.value
 
 
-class LocalRole(str):
-    """A role that is defined beside its steps, with `role`."""
-
-    name: str
-    select: Callable[[Roles], Collection[str]]
-
-
 def role(select: Callable[[Roles], Collection[str]]) -> LocalRole:
     """Make a role from a function that returns host names. It is called often, and must not read from the hosts.
 
@@ -175,7 +169,7 @@ class Roles:
     """Assigns roles to hosts, from the survey and the diagnosis."""
 
     inventory: Inventory
-    diagnosis: Diagnosis
+    diagnosis: HostDiagnosis
     reached: Mapping[str, HostFacts]
     """The reachable etcd hosts."""
     all_reached: Mapping[str, AnyFacts]
@@ -197,8 +191,8 @@ class Roles:
         return tuple(name for name in (CONTROL_NODE, *self.inventory.all_names) if name in chosen)
 
     @property
-    def rollback_plan(self) -> RollbackPlan:
-        return self.diagnosis.plan(RollbackPlan)
+    def rollback_plan(self) -> HostRollbackPlan:
+        return self.diagnosis.plan(HostRollbackPlan)
 
     @cached_property
     def _by_role(self) -> dict[str, set[str]]:

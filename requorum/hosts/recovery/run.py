@@ -9,12 +9,13 @@ from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from requorum.audit.journal.records import Mode
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
+from requorum.hosts.changes.model import HostModel
 from requorum.hosts.diagnosis.bump import describe_second_cluster
 from requorum.hosts.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.hosts.diagnosis.marker import make_marker
@@ -22,27 +23,30 @@ from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, Re
 from requorum.hosts.diagnosis.preflight.hosts import is_added
 from requorum.hosts.diagnosis.remembered import record_decisions
 from requorum.hosts.diagnosis.restores import RestorePlan
-from requorum.hosts.diagnosis.rollback import RollbackPlan, is_marker_lost
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan, is_marker_lost
 from requorum.hosts.diagnosis.verdict.members import find_emptied_joiners, may_join
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import cluster_addresses
 from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import emptied_hosts, hosts_without_member
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.recovery.platform import Platform
-from requorum.hosts.recovery.roles import CONTROL_NODE, Role, Roles
+from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.survey.comparisons.members import compare_members
-from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor, as_unreachable
+from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.remote import LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.run.base_run import BaseRun, ByType
-from requorum.run.executor import Executor, Model
+from requorum.run.executor import Executor
 from requorum.run.patroni.plan import PatroniPlan
+from requorum.run.roles import CONTROL_NODE
+from requorum.run.unknown import UnreachableHost, as_unreachable
+from requorum.run.verdict import Verdict
 
 T = TypeVar("T")
 
@@ -61,6 +65,8 @@ class Run(BaseRun):
     survey: Mapping[str, HostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the etcd hosts, in inventory order."""
     _: KW_ONLY
+    diagnosis: HostDiagnosis | None = None
+    assumed: HostDiagnosis | None = None
     client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
     platforms: Sequence[Platform[Run]] = ()
@@ -92,7 +98,7 @@ class Run(BaseRun):
         self.surveyor = Surveyor(members, backup, self.platforms, lost, hints=hints)
         client_hosts = {name: self.remotes[name] for name in self.inventory.client_host_names}
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
-        self.model: Model | None = None
+        self.model: HostModel | None = None
         self.has_all_locks = False
         self.resources = ByType()
         self._origin = self
@@ -111,18 +117,22 @@ class Run(BaseRun):
         if self.mode == "plan":
             self.make_model()
 
+    @property
+    def current_diagnosis(self) -> HostDiagnosis:
+        return cast(HostDiagnosis, super().current_diagnosis)
+
     def decide(self, decisions: Decisions) -> None:
         """Put these flags in place of the present ones."""
         self.inventory = with_decisions(self.inventory, decisions)
         self.surveyor = replace(self.surveyor, lost=frozenset(h.name for h in self.inventory.etcd.hosts if h.lost))
 
-    def adopt(self, found: Diagnosis | None) -> None:
+    def adopt(self, found: HostDiagnosis | None) -> None:
         """Store a diagnosis. That of a restore comes with its own survey, and may begin another recovery."""
         self.diagnosis = found
         self.survey = (found and found.plan(RestorePlan).survey) or self.survey
         self.adopt_recovery()
 
-    def with_diagnosis(self, found: Diagnosis | None) -> Run:
+    def with_diagnosis(self, found: HostDiagnosis | None) -> Run:
         """Return a view of this run that has adopted a diagnosis."""
         view = self._view()
         view.adopt(found)
@@ -157,7 +167,7 @@ class Run(BaseRun):
         """Make the executors simulate their changes, starting from the survey."""
         beside = {name: facts for name, facts in self.client_hosts.items() if isinstance(facts, ClientHostFacts)}
         written = {name: replace(f, conf=f.move.written) if f.move else f for name, f in self.reached.items()}
-        self.model = Model(written, client_hosts=beside)
+        self.model = HostModel(written, client_hosts=beside)
 
     @property
     def reached(self) -> dict[str, HostFacts]:
@@ -193,7 +203,7 @@ class Run(BaseRun):
         return self.mode == "preconditions" and is_healthy
 
     @contextmanager
-    def assuming(self, outage: Diagnosis) -> Iterator[None]:
+    def assuming(self, outage: HostDiagnosis) -> Iterator[None]:
         """Within the block, roles and fixtures follow this diagnosis. Raises RuntimeError unless `checks_readiness`."""
         if not self.checks_readiness:
             raise RuntimeError("an outage can be assumed only by --preconditions on a healthy cluster")
@@ -216,9 +226,9 @@ class Run(BaseRun):
         return self.diagnosis is not None and self.diagnosis.plan(Login).auth_enabled
 
     @property
-    def rollback_plan(self) -> RollbackPlan:
+    def rollback_plan(self) -> HostRollbackPlan:
         """The diagnosis's plan for an abort; an empty plan in any other run."""
-        return (self.diagnosis.rollback if self.diagnosis else None) or RollbackPlan()
+        return self.diagnosis.plan(HostRollbackPlan) if self.diagnosis else HostRollbackPlan()
 
     @property
     def marker(self) -> Marker:
@@ -380,3 +390,8 @@ def new_run(
 ) -> Run:
     """Create a run on hosts, with its own directory under `reports`."""
     return Run.create(mode, inventory, reports, argv, platforms=platforms)
+
+
+def on_hosts(run: BaseRun) -> Run:
+    """Return a run for code that only a run on hosts can reach, such as their steps."""
+    return cast(Run, run)

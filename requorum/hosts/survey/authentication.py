@@ -10,14 +10,14 @@ from typing import TypeVar
 
 from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently
+from requorum.etcd.api.responses import denial_in
 from requorum.etcd.storage.auth_store import ROOT, AuthStore
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.tls.clients import ClientCertificate
 from requorum.hosts.diagnosis.preflight import authentication
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state import login
-from requorum.hosts.facts.state.api import denial_in
-from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.hosts.survey.member_data import predict_keys
 from requorum.hosts.survey.surveyor import unexpected_answer
 from requorum.inventory import EtcdAuth
@@ -33,7 +33,7 @@ class LoginCheck:
     auth: EtcdAuth | None
     remotes: Mapping[str, Remote]
     reached: Mapping[str, HostFacts]
-    diagnosis: Diagnosis
+    diagnosis: HostDiagnosis
     restored_users: AuthStore | None = None
     """The users in the snapshot. In a restore they count instead of the survivor's."""
     keeps_tail: bool = True

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import NO_MEMBER, hosts_without_member
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.run.verdict import Verdict
 
 UNREACHABLE = "the host is unreachable"
 

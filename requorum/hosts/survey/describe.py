@@ -12,10 +12,11 @@ from requorum.hosts.diagnosis.lineage import removals
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.restores import find_restored_cluster
 from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import started_hosts
 from requorum.hosts.facts.without_member import EMPTIED, EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.facts.observed import ObservedSource, launcher_of
+from requorum.run.unknown import UnreachableHost
 
 
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:

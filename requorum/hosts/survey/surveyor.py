@@ -19,6 +19,7 @@ from requorum.common.parsing.errors import FileContentError
 from requorum.common.parsing.secrets import redact_value
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.threads import read_each
+from requorum.etcd.api.responses import parse_list
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
@@ -31,15 +32,7 @@ from requorum.hosts.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.hosts.facts import client_host, marker
 from requorum.hosts.facts.client_host import ClientHostFacts
 from requorum.hosts.facts.clients import ClientState
-from requorum.hosts.facts.host import (
-    PARTIAL_FACTS,
-    QUICK_FACTS,
-    STATIC_FACTS,
-    FactName,
-    HostFacts,
-    UnreachableHost,
-    commands,
-)
+from requorum.hosts.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, commands
 from requorum.hosts.facts.machine import process
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.activity import Activity
@@ -55,7 +48,7 @@ from requorum.hosts.launchers.containers.mounts import remapped_directories
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.launchers.discovery.emptied import EmptiedError, discover_unless_emptied
 from requorum.hosts.launchers.discovery.observation import find_strangers
-from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
+from requorum.hosts.launchers.facts import compose_settings, preamble
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, unreadable_file
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.service import Unit
@@ -67,20 +60,20 @@ from requorum.hosts.survey.member_data import read_data, read_settled
 from requorum.hosts.survey.nearby import read_nearby_data
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
+from requorum.offline.logs.errors import parse_crash
 from requorum.remote import (
-    LoginRefusedError,
     Output,
     Remote,
     RemoteError,
-    UnreachableError,
     harmless,
 )
 from requorum.remote import lock as hostlock
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError, describe_read
 from requorum.remote.dialler import BRIEF_SECONDS
-from requorum.remote.errors import LoginShellError, NoSessionError
 from requorum.remote.probes import ports
 from requorum.remote.probes.database import read_database
+from requorum.remote.probes.files import parse_files
+from requorum.run.unknown import UnreachableHost, as_unreachable
 
 Found = TypeVar("Found")
 
@@ -499,7 +492,7 @@ class Surveyor:
         if facts.api.status is not None:
             return None
         try:  # not recorded: etcd may log keys
-            return service_log.parse_crash(self.remotes[facts.name].run(service_log.CRASH_COMMAND, seconds=20).stdout)
+            return parse_crash(self.remotes[facts.name].run(service_log.CRASH_COMMAND, seconds=20).stdout)
         except RemoteError:
             return None
 
@@ -607,12 +600,6 @@ def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | Unreachable
         return as_unreachable(name, error)
 
 
-def as_unreachable(name: str, error: RemoteError) -> UnreachableHost:
-    alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
-    accepts_login = isinstance(error, (NoSessionError, LoginShellError))
-    return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
-
-
 def foreign_urls(reached: Sequence[HostFacts]) -> list[str]:
     """Return the member URLs that these hosts know of and that belong, or used to belong, to none of them."""
     former = {address for facts in reached if facts.move for address in facts.move.former}
@@ -656,7 +643,7 @@ def _parse_host(
     clients = _parse_clients(name, outputs, platforms, known.clients if known else {})
     api = read("api", lambda text: members.parse_api(text, outputs["api"].stderr), lambda facts: facts.api)
     if "members" in outputs:
-        api = replace(api, members=read("members", members.parse_list, lambda facts: facts.api.members))
+        api = replace(api, members=read("members", parse_list, lambda facts: facts.api.members))
     host = read("machine", lambda text: machine.parse(text, known.machine if known else None), lambda f: f.machine)
     if "versions" in outputs:
         host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
@@ -692,7 +679,7 @@ def _parse_host(
 
 
 def _require_files(name: str, output: str, source: ConfigSource) -> None:
-    files = config_files.parse(output)
+    files = parse_files(output)
     for path in source.required:
         if path not in files.texts and path not in files.unreadable:
             raise ConfigMovedError(name, expected="etcd's settings", found=f"no {path}", advice=_RERUN)
@@ -700,7 +687,7 @@ def _require_files(name: str, output: str, source: ConfigSource) -> None:
 
 def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, version: str) -> EtcdConfig:
     """Return the settings in the output of the `conf` command. Raises ValueError or UnexpectedOutputError."""
-    files = config_files.parse(output)
+    files = parse_files(output)
     for path, reason in files.unreadable.items():
         raise _as_remote_error(unreadable_file(name, path, reason))
     try:

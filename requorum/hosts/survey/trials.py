@@ -13,9 +13,9 @@ from pathlib import PurePosixPath
 from requorum.common.bundle import shell_script
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.hosts.changes import sandbox
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
-from requorum.hosts.diagnosis.wording import lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import TOOL, TOOLS
 from requorum.hosts.launchers.runtimes.image_tools import (

@@ -10,10 +10,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
+from requorum.etcd.api.responses import parse_list
 from requorum.hosts.changes.service import api_from_data
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state import api, login
+from requorum.hosts.facts.state import login
 from requorum.remote import Remote, RemoteError, harmless
 
 
@@ -24,7 +25,7 @@ def probe_quorum(remote: Remote, facts: HostFacts) -> HostFacts:
     except RemoteError:
         return facts
     with suppress(ValueError):
-        facts = replace(facts, api=replace(facts.api, members=api.parse_list(result.stdout)))
+        facts = replace(facts, api=replace(facts.api, members=parse_list(result.stdout)))
     return replace(facts, serves_others=result.exit == 0)
 
 

@@ -134,3 +134,14 @@ def describe(found: Database, path: Path, label: str) -> Snapshot:
 def read_users(snapshot: Snapshot) -> AuthStore | None:
     """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
     return read_local(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
+
+
+def read_saved_snapshot(path: Path) -> Snapshot:
+    """Verify and describe the output of `etcdctl snapshot save`. Raises DataError."""
+    try:
+        snapshot = read_file(path, path.name)
+    except SnapshotError as error:
+        raise DataError(error.problem.summary) from None
+    if not snapshot.has_checksum:
+        raise DataError("it does not end with etcd's checksum")
+    return snapshot

@@ -1,1 +1,1 @@
-"""Name the likely situation from the messages of etcd and its clients alone, for `requorum explain`."""
+"""Read the messages of etcd and its clients: crashes and errors for a survey, and situations for `requorum explain`."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from itertools import count, groupby
 
-from requorum.hosts.facts.state.service_log import quote_line
+from requorum.offline.logs.errors import quote_line
 from requorum.offline.logs.situations import ROUTINE, SITUATIONS, Sign, Situation
 
 _LETTERS = string.ascii_letters + "\n"

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from requorum.common.problems import Problem
 from requorum.common.text import plural
+from requorum.common.wording import lines
 from requorum.etcd.storage.membership import quorum_of
-from requorum.hosts.diagnosis.wording import lines
 from requorum.offline.salvage.advice import RECOVERY, Advice
 from requorum.offline.salvage.bases import Base, Member
 from requorum.offline.salvage.reach import Reach, shares_members

@@ -24,13 +24,14 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
-from requorum.hosts.changes import sandbox
 from requorum.offline.backups.file_types import BLOCK
 from requorum.offline.backups.snapshot_file import SnapshotError, read_local
 from requorum.offline.salvage.advice import Advice
 from requorum.offline.salvage.sandbox import FLAGS, OF_ONE_BASE, ReplayError, Sandbox
 from requorum.remote import temp_directory
 
+_REPLAY_SECONDS = 60
+"""How long etcd may run, apart from the time that its database and its WAL need."""
 _PEERS = {name: f"unix://{name}:0" for name in PEERS}
 """etcd takes `HOST:PORT` as the name of a socket in its working directory."""
 _CLIENTS = "unix://clients:0"
@@ -93,7 +94,7 @@ class LocalSandbox(Sandbox):
                     os.truncate(database, base.size - base.size % BLOCK)
                     edit_file(database, plan_detachment())
             with progress.task(f"Replay {log.count:,} WAL entries"):
-                errors = self._run(work, sandbox.SECONDS + seconds)
+                errors = self._run(work, _REPLAY_SECONDS + seconds)
             if not database.exists():
                 raise self._failure(errors)
             edit_file(database, plan_detachment())  # before 3.5, a restore would keep the sandbox's peer

@@ -12,6 +12,8 @@ from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import plural, size
+from requorum.common.wording import command, lines
+from requorum.etcd.alarms import has_room, suggest_quota
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
@@ -19,8 +21,6 @@ from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.detach import plan_emptying
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
-from requorum.hosts.diagnosis.preflight.capacity import has_room, suggest_quota
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.offline.backups.snapshot_file import SnapshotError, read_local
 from requorum.offline.salvage.advice import Advice
 from requorum.offline.salvage.compaction import write_compacted

@@ -15,6 +15,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
+from requorum.etcd.api.client import PROBE
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.deletions import group_deletions
 from requorum.etcd.storage.errors import DataError
@@ -23,8 +25,6 @@ from requorum.etcd.storage.wal.fork import find_writes
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.storage.writer import read_releases
 from requorum.etcd.versions import OLDEST, release_of, shown
-from requorum.hosts.diagnosis.wording import command, lines
-from requorum.hosts.facts.shell import PROBE
 from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.offline.salvage import findings, last_resort, rewind
 from requorum.offline.salvage.advice import Advice

@@ -6,10 +6,10 @@ from contextlib import ExitStack, suppress
 from itertools import combinations
 
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.etcd.storage.ancestry import is_produced_by
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, unreadable
 from requorum.offline.salvage.agreement import Copy, Disagreement, compare_keys
 from requorum.offline.salvage.bases import Base, Member

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from shlex import quote
 
+from requorum.common.parsing.backup_names import ASIDE_PREFIX
 from requorum.common.problems import Problem
-from requorum.hosts.facts.machine.system import ASIDE_PREFIX
-from requorum.hosts.launchers.facts.observed import DELETION_NOTE, FENCE_NAME
+from requorum.etcd.storage.data_dir import FENCE_NAME
+from requorum.offline.scripts.notes import DELETION_NOTE
 from requorum.offline.scripts.shell import Effects, FileTest, MemberChange, Removal
 
 CODE = "launcher-deletes-data"

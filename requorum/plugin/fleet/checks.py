@@ -18,6 +18,7 @@ from _pytest.config import create_terminal_writer
 from requorum.common.progress import WARNING_LABEL
 from requorum.common.text import plural, visible
 from requorum.plugin import options, passwords, signals
+from requorum.plugin.deployments import PRELOADED
 from requorum.plugin.evidence import RENDERERS
 from requorum.plugin.fleet import output
 from requorum.plugin.fleet.entries import ENTRIES, Entry, findings_of, read_entries
@@ -28,7 +29,7 @@ from requorum.plugin.state import RUN
 from requorum.remote import jump_queue
 
 _OUTPUT, _FINDINGS, _JUNIT = "output.txt", "findings.pickle", "junit.xml"
-_STEP_MODULES = ("requorum.plugin.activation", "requorum.plugin.fixtures", "requorum.api")
+_STEP_MODULES = ("requorum.plugin.activation", "requorum.plugin.fixtures", *PRELOADED)
 
 
 def check_fleet(config: pytest.Config) -> int:

@@ -10,11 +10,11 @@ import pytest
 
 from requorum.common.text import plural, size, visible
 from requorum.common.times import age
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.plugin.fleet.entries import Entry
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED
 from requorum.plugin.output.layout import labelled, table
 from requorum.run.cluster_status import ClusterStatus
+from requorum.run.verdict import Verdict
 
 _UNKNOWN = "-"
 _HEADER = ("cluster", "checks", "verdict", "tolerates", "database / quota", "certificates", "backup age")

@@ -11,8 +11,6 @@ import pytest
 from requorum.audit.journal.legacy import NOT_ASKED
 from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
 from requorum.common import invocation
-from requorum.hosts.procedures.base import Item
-from requorum.hosts.procedures.consequences import NOT_BINDING
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.pytest_output import uncaptured
@@ -23,6 +21,7 @@ from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
+from requorum.run.description import NOT_BINDING, Item
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""

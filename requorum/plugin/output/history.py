@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from requorum.common import invocation
 from requorum.common.request import UndeleteRequest, quote_key
 from requorum.common.text import plural, visible
+from requorum.etcd.api.client import PROBE
 from requorum.etcd.storage.deletions import DeletionGroup, common_prefix, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.etcd.storage.undelete_choice import choose, find_strangers
-from requorum.hosts.facts.shell import PROBE
 from requorum.offline.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 

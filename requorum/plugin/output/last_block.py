@@ -13,8 +13,7 @@ from requorum.audit.journal.records import Ended, PlannedStep
 from requorum.audit.report.terms import RECOVERY, Terms
 from requorum.common import invocation
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.diagnosis.wording import Routine
+from requorum.common.wording import Routine
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
 from requorum.plugin.output.alike import merge_advice, merge_problems
@@ -23,6 +22,8 @@ from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.steps.failure import EFFECTS, Failure
 from requorum.run.base_run import BaseRun
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.verdict import Verdict
 
 _DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 _TONES = {

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from requorum.audit.journal.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
-from requorum.hosts.plugin.readiness import NO_PRECONDITIONS
 from requorum.plugin.output.layout import status_and_number, unique, wrap
+from requorum.run.deferred import NO_PRECONDITIONS
 
 ASSUMPTION = "Quorum is lost one day. Each member is tried as the survivor and as a joiner."
 

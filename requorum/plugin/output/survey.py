@@ -10,14 +10,14 @@ from contextlib import contextmanager
 from textwrap import indent
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.diagnosis.wording import Routine
+from requorum.common.wording import Routine
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.alike import merge_alike
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import hooks_of
 from requorum.run.base_run import BaseRun
+from requorum.run.verdict import Verdict
 
 FIRST_REPORT_SECONDS, REPORT_SECONDS = 2.0, 5.0
 """When a slow survey first says what it is waiting for, and how often after that."""

@@ -28,7 +28,6 @@ from requorum.audit.journal.records import (
 )
 from requorum.common.text import plural, title_of
 from requorum.common.times import between
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.plugin.output.layout import (
     LABEL_WIDTH,
     WIDTH,
@@ -40,6 +39,7 @@ from requorum.plugin.output.layout import (
 )
 from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.output.screen import Write
+from requorum.run.roles import CONTROL_NODE
 
 POLL_SECONDS = 0.1
 SLOW_CHANGE_SECONDS = 1.5

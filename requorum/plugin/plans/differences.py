@@ -9,12 +9,10 @@ from collections.abc import Iterator, Sequence
 from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.procedures.repair import REPAIR_ROLE
-from requorum.hosts.recovery.roles import Role
 from requorum.plugin.output.terminal import display_name
-from requorum.plugin.plans.basis import FENCED, REJOINS, STALE
 from requorum.run.loss import JOIN_ROLLBACK_LOSS
+from requorum.run.roles import FENCED, REJOINS, REPAIR_ROLE, RESTORED, STALE
+from requorum.run.verdict import Verdict
 
 _BEFORE_MARKER = "test_fence_stale_member["
 """The one step that changes a host before the marker is written. If it was interrupted, less of it is left to do."""
@@ -37,7 +35,7 @@ def at_start(planned: Basis, now: Basis) -> list[str]:
     if (planned.survivor, planned.verdict) == (now.survivor, now.verdict):
         lines += _changed(f"The last WAL entry of {now.survivor}", planned.last_wal_index, now.last_wal_index)
         if finished := sorted(set(now.finished_recoveries) - set(planned.finished_recoveries)):
-            host = now.survivor or next(name for name, roles in now.roles.items() if Role.RESTORED.value in roles)
+            host = now.survivor or next(name for name, roles in now.roles.items() if RESTORED in roles)
             lines.append(f"A recovery has finished since the plan was made: {host} has its {finished[-1]}.")
     if lines:  # the flags may explain those differences; by themselves they are only another way to write the keys
         lines += _diff("The flags", planned.decisions, now.decisions)
@@ -79,7 +77,7 @@ def _on_resumed_restore(planned: Basis, now: Basis) -> list[str]:
     lines = _snapshot(planned, now)
     for host, roles in now.roles.items():
         before = planned.roles.get(host)
-        if before is None or {Role.RESTORED.value, FENCED, REJOINS} & set(roles) - set(before):
+        if before is None or {RESTORED, FENCED, REJOINS} & set(roles) - set(before):
             lines += _changed(f"The role of {host}", _roles(planned, host), _roles(now, host))
     return [*lines, *_site_files(planned, now)]
 

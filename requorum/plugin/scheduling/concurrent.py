@@ -18,7 +18,7 @@ import pytest
 
 from requorum.common.threads import start_daemon
 from requorum.plugin.cluster import cluster_of
-from requorum.plugin.fixtures import OF_A_HOST, OF_THE_RUN
+from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
 from requorum.remote.step_local import own_step

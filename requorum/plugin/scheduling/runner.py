@@ -27,9 +27,9 @@ from requorum.audit.journal.records import (
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import visible
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.plugin import options
-from requorum.plugin.cluster import IMPLEMENTATIONS, ManagedCluster, cluster_of
+from requorum.plugin.cluster import ManagedCluster, cluster_of
+from requorum.plugin.deployments import IMPLEMENTATIONS
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import flatten, unique
@@ -38,11 +38,9 @@ from requorum.plugin.scheduling import barriers, selection
 from requorum.plugin.scheduling.barriers import interrupted_by
 from requorum.plugin.scheduling.concurrent import ConcurrentHosts
 from requorum.plugin.scheduling.ordering import Place
-from requorum.plugin.site import collection
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
 from requorum.plugin.site.errors import describe_error, locate_error
 from requorum.plugin.site.nodes import PREFIX, is_plain_test, site_of, site_step_id
-from requorum.plugin.state import on_hosts
 from requorum.plugin.steps.assertions import describe_mismatch
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
@@ -57,6 +55,7 @@ from requorum.plugin.steps.step import (
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 from requorum.run.base_run import BaseRun
 from requorum.run.executor import OrphanedError
+from requorum.run.roles import CONTROL_NODE
 
 _FAILURE = "requorum_failure"
 """The attribute of a report that carries its `Failure` as plain data, which xdist can send to the controller."""
@@ -145,8 +144,8 @@ class StepRunner:
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Give each step the hosts of its role, if the verdict calls for the step."""
-        if site_of(metafunc.definition):
-            collection.parametrize(metafunc, on_hosts(self.run))
+        if self.sites and site_of(metafunc.definition):
+            self.sites.parametrize(metafunc, self.run)
             return
         step = getattr(metafunc.function, ATTRIBUTE, None)
         if not isinstance(step, Step):

@@ -1,4 +1,4 @@
-"""Choose the hosts on which a step runs, and verify before the first step that the collected ones are complete."""
+"""Verify before the first step that the collected steps are complete, and that they act on the right hosts."""
 
 from __future__ import annotations
 
@@ -10,40 +10,13 @@ from pathlib import Path
 import pytest
 
 from requorum.common.text import plural
-from requorum.hosts.plugin import readiness
-from requorum.hosts.procedures.registry import Procedures
-from requorum.hosts.recovery.joins.emptied import find_late_hosts
-from requorum.hosts.recovery.roles import Role
-from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.coverage import missing_quorum, unreadable_hosts
 from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site import fixtures
 from requorum.plugin.site.nodes import site_of
-from requorum.plugin.steps.definition import Step
 
 _SKIPPING = ("skip", "skipif", "xfail")
 """The marks with which a plugin can keep a step from running."""
-
-
-def targets(run: Run, step: Step) -> list[object]:
-    """Return the parameters of a step's `target` fixture: host names, some of them marked as skipped."""
-    if run.checks_readiness:
-        return [*readiness.hosts(run, step)]
-    if step.needs_login and run.current_diagnosis.lacks_login:
-        return []
-    applies = Procedures(run).leading.selects(step.when)
-    if run.mode != "checks":
-        if not applies or not (run.acts or step.on == Role.CONTROL_NODE):
-            return []
-        return [*run.hosts(step.on), *find_late_hosts(run, step.number, step.on)]
-    reason = missing_quorum(run, step.when)
-    if not applies and not reason:
-        return []
-    reasons = dict.fromkeys(run.hosts(step.on), "") | unreadable_hosts(run, step.on)
-    if reason:
-        reasons = dict.fromkeys(reasons, reason)
-    return [pytest.param(name, marks=pytest.mark.skip(reason=why)) if why else name for name, why in reasons.items()]
 
 
 def require_own_host(items: Iterable[pytest.Function], conftest: Path) -> None:

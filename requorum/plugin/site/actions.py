@@ -18,9 +18,9 @@ from pathlib import Path, PurePath
 from types import FrameType
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
-from requorum.hosts.recovery.host import Host
 from requorum.plugin.site.errors import is_site_file
 from requorum.remote.redact import redact
+from requorum.remote.testinfra import TestinfraHost
 from requorum.run.base_run import BaseRun
 from requorum.run.executor import OrphanedError
 
@@ -28,7 +28,7 @@ _COMMAND_POSITION = {"run": 0, "run_test": 0, "check_output": 0, "run_expect": 1
 """The methods of `host` that run a command, and which argument the command is."""
 _INERT_NODES = (ast.Constant, ast.JoinedStr, ast.FormattedValue, ast.BinOp, ast.operator, ast.Tuple, ast.Load)
 _INERT_ATTRIBUTES = ("name", "backend", "hostname")
-_INERT_VALUES = (str, int, float, PurePath, Host)
+_INERT_VALUES = (str, int, float, PurePath, TestinfraHost)
 
 
 class SiteAction:
@@ -107,7 +107,11 @@ def _commands(statement: ast.With, names: Mapping[str, object]) -> Iterator[str]
             case _:
                 continue
         is_literal = len(arguments) == 1 and isinstance(arguments[0], ast.Constant)  # the source already shows it
-        if is_literal or not isinstance(known.get(receiver), Host) or not all(_is_inert(a, known) for a in arguments):
+        if (
+            is_literal
+            or not isinstance(known.get(receiver), TestinfraHost)
+            or not all(_is_inert(a, known) for a in arguments)
+        ):
             continue
         with suppress(TypeError, ValueError, AttributeError, ArithmeticError):
             command, *values = (eval(compile(ast.Expression(a), "", "eval"), dict(known)) for a in arguments)

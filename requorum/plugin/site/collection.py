@@ -14,16 +14,15 @@ from types import ModuleType
 import pytest
 
 from requorum.audit.journal.records import Mode
-from requorum.hosts.recovery.roles import Role
-from requorum.hosts.recovery.run import Run
 from requorum.plugin import options
-from requorum.plugin.scheduling import selection
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.site.directories import Site, load_sites, unusable
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
 from requorum.plugin.site.nodes import is_plain_test, key_of, site_node, site_of, site_step_of, without_separators
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped
-from requorum.plugin.steps.definition import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE, SiteRoles
+from requorum.run.base_run import BaseRun
 
 NOWHERE = "nowhere"
 """The placeholder host of a step whose role has no hosts. Such an item is deselected."""
@@ -34,10 +33,6 @@ PARAMETERS = pytest.StashKey[str]()
 """The id of a site test's own parameters; empty if it has none."""
 
 _HOST_ID = re.compile(r"<host \d+>-|-?<host \d+>$")
-_DEFAULT_ROLES = dict.fromkeys(("etcd", "former"), Role.REACHED) | dict.fromkeys(
-    ("host", "target", "client"), Role.INVENTORY
-)
-"""The role of a site test without `on`, by the first of these fixtures that it uses."""
 
 
 class SiteCollection:
@@ -46,16 +41,17 @@ class SiteCollection:
     Creating it imports the site's code. That raises UsageError if the code cannot be used.
     """
 
-    def __init__(self, config: pytest.Config, mode: Mode, roots: Sequence[Path]) -> None:
+    def __init__(self, config: pytest.Config, mode: Mode, roots: Sequence[Path], roles: SiteRoles) -> None:
         directory = options.CHECKS if mode == "checks" else options.RUNBOOK
         is_whole = any((config.invocation_params.dir / arg).resolve() == directory for arg in config.args)
         self.sites: list[Site] = []
+        self._roles = roles
         self._errors: list[str] = []
         self._order = itertools.count(1)
         if any(root.resolve() == directory.parent for root in roots):
             raise unusable(f"{directory.parent} contains Requorum's own steps. Use a directory of your own.")
         if is_whole:
-            self.sites = load_sites(config, roots, Shipped.read(directory, are_checks=mode == "checks"))
+            self.sites = load_sites(config, roots, Shipped.read(directory, roles.by_name, are_checks=mode == "checks"))
 
     def register_hooks(self, config: pytest.Config) -> None:
         """Register the hooks of each conftest.py. As in pytest, those about one test apply only below its directory."""
@@ -151,23 +147,22 @@ class SiteCollection:
         pyfuncitem.obj(**{name: pyfuncitem.funcargs[name] for name in pyfuncitem._fixtureinfo.argnames})
         return True
 
-
-def parametrize(metafunc: pytest.Metafunc, run: Run) -> None:
-    """Complete a site test's step with its default role, and give the test its hosts."""
-    step = site_step_of(metafunc.definition)
-    if step is None:
-        return
-    if step.on == BY_FIXTURES:
-        roles = (role for fixture, role in _DEFAULT_ROLES.items() if fixture in metafunc.fixturenames)
-        step = replace(step, on=next(roles, Role.CONTROL_NODE))
-    setattr(metafunc.function, ATTRIBUTE, step)
-    hosts: Sequence[object]
-    if run.mode == "preconditions" and is_plain_test(metafunc.definition):
-        hosts = run.hosts(step.on)
-    elif run.acts or run.mode in ("checks", "preconditions"):
-        hosts = selection.targets(run, replace(step, needs_login=False))
-    else:  # nothing was confirmed, so not even a step on the control node may run
-        hosts = ()
-    hosts = hosts or (NOWHERE,)
-    ids = [f"<host {index}>" for index in range(len(hosts))]
-    metafunc.parametrize(HOST_PARAMETER, hosts, indirect=True, ids=ids, scope="module")
+    def parametrize(self, metafunc: pytest.Metafunc, run: BaseRun) -> None:
+        """Complete a site test's step with its default role, and give the test its hosts."""
+        step = site_step_of(metafunc.definition)
+        if step is None:
+            return
+        if step.on == BY_FIXTURES:
+            roles = (role for fixture, role in self._roles.by_fixture.items() if fixture in metafunc.fixturenames)
+            step = replace(step, on=next(roles, self._roles.default))
+        setattr(metafunc.function, ATTRIBUTE, step)
+        hosts: Sequence[object]
+        if run.mode == "preconditions" and is_plain_test(metafunc.definition):
+            hosts = run.hosts(step.on)
+        elif run.acts or run.mode in ("checks", "preconditions"):
+            hosts = cluster_of(run).targets(replace(step, needs_login=False))
+        else:  # nothing was confirmed, so not even a step on the control node may run
+            hosts = ()
+        hosts = hosts or (NOWHERE,)
+        ids = [f"<host {index}>" for index in range(len(hosts))]
+        metafunc.parametrize(HOST_PARAMETER, hosts, indirect=True, ids=ids, scope="module")

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.hosts.facts.host import UnreachableHost
-from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember
-from requorum.hosts.recovery.host import Host
-from requorum.hosts.recovery.joins.emptied import add_learned_joiners
-from requorum.plugin.state import run_of
+from requorum.plugin.cluster import cluster_of
+from requorum.plugin.run_hooks import hooks_of
+from requorum.plugin.state import current_run
 from requorum.plugin.steps.step import skip
+from requorum.remote.testinfra import TestinfraHost
 
 HOST_PARAMETER = "requorum_host"
 """The parameter that carries a site test's host. Its name leaves `target` free for the site's own parameters."""
@@ -20,13 +19,9 @@ HOST_PARAMETER = "requorum_host"
 def requorum_host(request: pytest.FixtureRequest) -> str:
     """The name of the test's host. The test is skipped if the survey did not reach it."""
     name = str(request.param)
-    run = run_of(request.config)
-    add_learned_joiners(run)
-    surveyed = run.all_hosts.get(name)
-    if isinstance(surveyed, HostWithoutMember):
-        skip(f"{name} {NO_MEMBER}: {surveyed.reason}")
-    if isinstance(surveyed, UnreachableHost):
-        skip(f"{name} is unreachable{'' if surveyed.is_local else ' over SSH'}: {surveyed.reason}")
+    reason = hooks_of(current_run(request.config)).prepare_site_test(name)
+    if reason:
+        skip(reason)
     return name
 
 
@@ -37,6 +32,8 @@ def target(requorum_host: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def host(request: pytest.FixtureRequest, requorum_host: str) -> Host:
+def host(request: pytest.FixtureRequest, requorum_host: str) -> TestinfraHost:
     """The test's host as a testinfra host, with `facts` and `etcd`."""
-    return Host(run_of(request.config), requorum_host)
+    run = current_run(request.config)
+    made: TestinfraHost = cluster_of(run).host_type(run, requorum_host)
+    return made

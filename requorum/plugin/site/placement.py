@@ -10,11 +10,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.recovery.roles import LocalRole, Role
 from requorum.plugin import ACTS, ALWAYS
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
+from requorum.run.roles import LocalRole
+from requorum.run.verdict import Verdict
 
 BY_FIXTURES = ""
 """The role of a site step without `on`. Its fixtures decide where it runs."""
@@ -29,10 +29,12 @@ class Shipped:
 
     steps: Mapping[str, Step]
     """By function name, without ``test_``."""
+    roles: Mapping[str, str]
+    """The roles that a site may use, by name."""
     are_checks: bool
 
     @classmethod
-    def read(cls, directory: Path, *, are_checks: bool) -> Shipped:
+    def read(cls, directory: Path, roles: Mapping[str, str], *, are_checks: bool) -> Shipped:
         """Read the definitions from the source. With pytest-xdist, the controller never collects them."""
         steps = {
             name.removeprefix("test_"): definition
@@ -40,7 +42,7 @@ class Shipped:
             for name, value in runpy.run_path(str(path)).items()
             if inspect.isfunction(value) and isinstance(definition := getattr(value, ATTRIBUTE, None), Step)
         }
-        return cls(steps, are_checks)
+        return cls(steps, roles, are_checks)
 
     def define(self, function: Callable[..., object]) -> Step:
         """Return the step that a site's test function stands for. Raises SiteError if it cannot be placed."""
@@ -64,7 +66,7 @@ class Shipped:
         return Step(
             number,
             _title(function, declared.title),
-            BY_FIXTURES if declared.on is None else _role(declared.on),
+            BY_FIXTURES if declared.on is None else _role(declared.on, self.roles),
             when if declared.when is None else _verdicts(declared.when),
             declared.parallel,
             destructive=False,  # that would announce the cluster's point of no return
@@ -103,13 +105,16 @@ def _title(function: Callable[..., object], given: str | None) -> str:
     return str(given or getattr(function, "__allure_display_name__", "") or summary or from_name)
 
 
-def _role(given: str) -> Role:
+def _role(given: str, roles: Mapping[str, str]) -> str:
     if isinstance(given, LocalRole):
         raise SiteError("@role is only for shipped steps. Use a wider role, and call skip() on the other hosts.")
-    try:
-        return Role.__members__.get(str(given).upper().replace(" ", "_")) or Role(given)
-    except ValueError:
-        raise SiteError(f"on={given!r} is not a role. The roles are: {', '.join(Role.__members__)}.") from None
+    name = str(given).upper().replace(" ", "_")
+    if name in roles:
+        return roles[name]
+    for role in roles.values():
+        if role == given:
+            return role
+    raise SiteError(f"on={given!r} is not a role. The roles are: {', '.join(roles)}.")
 
 
 def _verdicts(given: object) -> frozenset[Verdict]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from requorum.run.verdict import Verdict
@@ -43,3 +43,14 @@ class Declaration:
     parallel: bool = False
     blocks: bool = True
     survivor_first: bool = False
+
+
+@dataclass(frozen=True)
+class SiteRoles:
+    """The roles that a deployment offers to a site's steps."""
+
+    by_name: Mapping[str, str]
+    by_fixture: Mapping[str, str]
+    """The role of a test without `on`, by the first of these fixtures that it uses."""
+    default: str
+    """The role of a test that uses none of them."""

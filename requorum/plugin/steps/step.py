@@ -14,10 +14,6 @@ import pytest
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.facts.host import MissingFactError
-from requorum.hosts.recovery.readiness import NEEDS_LOST_QUORUM, DeferredError
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.offline.backups.format import sha256_of
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
@@ -32,7 +28,11 @@ from requorum.remote.errors import LastingError
 from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
 from requorum.run.base_run import BaseRun
+from requorum.run.deferred import NEEDS_LOST_QUORUM, DeferredError
 from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
+from requorum.run.roles import CONTROL_NODE
+from requorum.run.unknown import MissingFactError
+from requorum.run.verdict import Verdict
 
 Function = TypeVar("Function", bound=Callable[..., None])
 Rollback = Callable[[Executor], str]

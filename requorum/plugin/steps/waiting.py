@@ -8,14 +8,10 @@ from __future__ import annotations
 import operator
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import TypeVar
 
 from requorum.audit.journal.records import WaitBegan
 from requorum.common.problems import Problem
-from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
-from requorum.hosts.recovery.joins.join import read_catch_up
-from requorum.plugin.state import on_hosts
 from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch
 from requorum.plugin.steps.step import current_step
 from requorum.remote import RemoteError
@@ -47,51 +43,15 @@ def wait_for(read: Callable[[], object], expected: object, timeout: float = 30) 
     Example:
         wait_for(etcd.voter_names, ["etcd-0"], timeout=60)
     """
-    _require_result(expected, *poll(read, expected, timeout))
+    require_result(expected, *poll(read, expected, timeout))
 
 
-def wait_until_healthy(etcd: EtcdMember, timeout: float = 60) -> None:
-    """Wait until a member serves a linearizable read. The time starts over while it is receiving or applying data.
-
-    Example:
-        with postcondition("etcd is healthy"):
-            wait_until_healthy(host.etcd)
-    """
-    _require_result(
-        True, *poll(etcd.is_healthy, True, timeout, partial(read_catch_up, on_hosts(current_step().run), etcd))
-    )
-
-
-def wait_for_members(cluster: Cluster, find_unready: Callable[[], list[str]], timeout: float = 60) -> None:
-    """Wait until `find_unready()` names no member. The time starts over while one that it names is catching up.
-
-    Example:
-        wait_for_members(cluster, lambda: unhealthy_peers(cluster, host.etcd))
-    """
-    run, unready = on_hosts(current_step().run), list[str]()
-
-    def read() -> list[str]:
-        unready[:] = find_unready()
-        return unready
-
-    def progress() -> list[int]:
-        names = run.inventory.host_names
-        return [sum(read_catch_up(run, cluster.member(name))) if name in unready else 0 for name in names]
-
-    _require_result([], *poll(read, [], timeout, progress))
-
-
-def _require_result(expected: object, last: object, waited: float) -> None:
+def require_result(expected: object, last: object, waited: float) -> None:
     if last == expected:
         return
     if isinstance(last, (list, tuple)) and last and all(isinstance(item, Problem) for item in last):
         raise ProblemsFoundError(last, waited)
     raise AssertionError("\n".join(describe_mismatch(last, expected, waited)))
-
-
-def wait_until_writable(etcd: EtcdMember) -> None:
-    """Wait until a test key can be written, read back and deleted through this member."""
-    wait_for(etcd.write_test_key, etcd.surveyed.machine.hostname, timeout=30)
 
 
 def becomes_true(condition: Callable[[], object], timeout: float = 30) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from requorum.hosts.facts.shell import NAMES
+from requorum.remote.probes.names import NAMES
 
 SECONDS = 2
 """The connection timeout. The hosts of a cluster are close to each other."""

@@ -22,9 +22,9 @@ from requorum.common.parsing.backup_names import SNAPSHOT
 from requorum.common.parsing.location import Location
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.text import plural
+from requorum.common.wording import command, lines
+from requorum.etcd.api.responses import Status
 from requorum.etcd.identity import initial_cluster_id
-from requorum.hosts.diagnosis.wording import command, lines
-from requorum.hosts.facts.state.api import Status
 from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import backups_location, open_backups
 from requorum.offline.backups.comparison import Comparison, Get, Log, Result, compare

@@ -7,18 +7,33 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import Protocol
 
 from requorum.common.parsing.backup_names import SNAPSHOT
-from requorum.hosts.facts.marker import Marker, Restore
+from requorum.etcd.bump import DatabaseBump
+from requorum.etcd.restore import Restore
 from requorum.offline.backups.format import Backup, PastBump
 from requorum.offline.backups.key_store import KeyValue
 from requorum.offline.backups.snapshot_file import SnapshotError, open_store, read_file
 
 
+class PastRecovery(Protocol):
+    """What a member has recorded of its last restore or revision bump."""
+
+    @property
+    def since(self) -> str: ...
+
+    @property
+    def restore(self) -> Restore | None: ...
+
+    @property
+    def database_bump(self) -> DatabaseBump | None: ...
+
+
 def find_predecessors(
     cluster_id: str,
     snapshot: Path,
-    records: Iterable[Marker],
+    records: Iterable[PastRecovery],
     earlier: Sequence[Backup],
     replaced: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
@@ -54,7 +69,7 @@ def find_predecessors(
     return {id_: until for id_, until in found.items() if has_ended(id_, until)}
 
 
-def find_bumps(records: Iterable[Marker], earlier: Sequence[Backup]) -> tuple[PastBump, ...]:
+def find_bumps(records: Iterable[PastRecovery], earlier: Sequence[Backup]) -> tuple[PastBump, ...]:
     """Return `Manifest.bumps` for a new backup. The arguments are those of `find_predecessors`."""
     recorded = (one.database_bump for one in records if one.database_bump)
     found = {PastBump(f"{one.cluster_id:x}", one.revision, one.bump) for one in recorded}

@@ -1,4 +1,4 @@
-"""What a run does about Patroni, which `hosts.clients.patroni` decides on."""
+"""What a run does about Patroni."""
 
 from __future__ import annotations
 

@@ -16,8 +16,8 @@ from dataclasses import replace
 from requorum.common.consent import Consent, LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines, rerun_with
 from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
-from requorum.hosts.diagnosis.wording import command, lines, rerun_with
 from requorum.run.patroni.facts import NodeState
 from requorum.run.patroni.plan import PatroniPlan
 

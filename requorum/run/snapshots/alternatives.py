@@ -12,7 +12,7 @@ from pathlib import Path
 
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import is_url, parse_location
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.common.wording import command, lines
 from requorum.inventory import Inventory
 from requorum.remote import LocalDiskFullError, Remote
 from requorum.run.snapshots.found import (

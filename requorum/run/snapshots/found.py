@@ -1,21 +1,15 @@
-"""Order the snapshots that were found, and add them to the refusal that no member has usable data.
-
-Within one history, the revision shows which of two snapshots is newer, because a copy has a new modification time. A restore
-begins a new history and may keep the IDs, so `etcd.storage.descent` compares the contents too.
-"""
+"""Order the snapshots that were found, and word the offer to restore one."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from requorum.common import invocation
-from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.text import size
 from requorum.common.times import age
+from requorum.common.wording import lines
 from requorum.etcd.storage.descent import Relation, State, relate
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.diagnosis.wording import lines
 
 _SHOWN, _SHOWN_OTHERS = 8, 3
 _COMPARED = 8
@@ -50,29 +44,6 @@ class FoundSnapshot:
     """It is the backup of a cluster that had lost its data, so its revision does not make it newer."""
     state: State | None = field(default=None, compare=False, repr=False)
     """None if its records cannot be read during a search."""
-
-
-def with_remedy(diagnosis: Diagnosis, old: Problem, *remedy: str, evidence: Evidence | None = None) -> Diagnosis:
-    """Return the diagnosis with these lines, which advise a restore or a salvage, as the remedy of one of its problems.
-
-    `evidence` is needed if that problem has none.
-    """
-    new = replace(old, remedy="", evidence=evidence or old.evidence).offering(REBUILD, *remedy)
-    return replace(
-        diagnosis,
-        problems=tuple(new if problem is old else problem for problem in diagnosis.problems),
-        advice=tuple(new.remedy if text == old.remedy else text for text in diagnosis.advice),
-    )
-
-
-def without_call_for_snapshot(diagnosis: Diagnosis) -> Diagnosis:
-    """Return the diagnosis without the general advice to restore a snapshot, for an operator who has named one."""
-    general = {problem.remedy for problem in diagnosis.problems if problem.code == "no-usable-data"}
-    return replace(
-        diagnosis,
-        problems=tuple(replace(one, remedy="") if one.remedy in general else one for one in diagnosis.problems),
-        advice=tuple(text for text in diagnosis.advice if text not in general),
-    )
 
 
 def list_snapshots(found: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot | None]:

@@ -16,16 +16,12 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
-from requorum.common import invocation
 from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import S3Url
 from requorum.common.threads import start_daemon
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.descent import State
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.diagnosis.restores import RestorePlan
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.procedures.restore.facts import read_state
 from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import backups_location, open_backups
 from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
@@ -34,7 +30,8 @@ from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
-from requorum.run.snapshots.found import FoundSnapshot, describe_found, with_remedy
+from requorum.run.snapshots.found import FoundSnapshot
+from requorum.run.snapshots.state import read_state
 
 READ_SECONDS = 15
 """How long the files of one directory are read. The remaining ones are listed without a revision."""
@@ -54,29 +51,6 @@ IGNORED = (
 _FIND_SECONDS = 10
 _PACKED = re.compile(r"(\.(gz|xz|bz2|zstd?|zip|tar|tgz))+$")
 _SNAPSHOT_NAME = re.compile(r"((^|\.)db|\.snap|snapshot[^.]*)([-._]\d[-\d:._TZ]*)?$")
-
-
-def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Iterable[Remote], runs: Path) -> Diagnosis:
-    """Return the diagnosis with the snapshots that could be restored. For any other refusal, nothing is searched.
-
-    Args:
-        remotes: The etcd hosts that the survey reached.
-        runs: The directory that contains this cluster's runs.
-    """
-    old = next((one for one in diagnosis.problems if one.code in ("no-usable-data", "no-eligible-survivor")), None)
-    if old is None:
-        return diagnosis
-    searched = [f"{inventory.backup.directory} on the reached hosts", str(_local_directory(inventory)), str(runs)]
-    stored, failure = search_bucket(inventory)
-    if isinstance(inventory.backup.to, S3Url) and not failure:
-        searched.append(str(inventory.backup.to))
-    # A salvage has compared the snapshots with the members' files, so its command is the better one.
-    has_command = diagnosis.plan(RestorePlan).has_salvage_command
-    found = [*search_backups(inventory, remotes, runs), *stored]
-    listed = describe_found(found, searched, recommends=not has_command)
-    if not found and not has_command and old.code == "no-usable-data":
-        listed += f"\nIf you have one elsewhere, run:\n  {invocation.command('recovery', restore='SNAPSHOT')}"
-    return with_remedy(diagnosis, old, old.remedy, failure, listed)
 
 
 def search_bucket(inventory: Inventory) -> tuple[list[FoundSnapshot], str]:
@@ -101,14 +75,14 @@ def _search_bucket(url: S3Url, cluster: str) -> tuple[list[FoundSnapshot], str]:
     return [], f"The backups in {url} may be newer, but were not searched: {reason}"
 
 
-def _local_directory(inventory: Inventory) -> Path:
+def local_directory(inventory: Inventory) -> Path:
     location = backups_location(inventory.backup.to)
     return location if isinstance(location, Path) else DEFAULT_DIRECTORY.absolute()
 
 
 def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) -> list[FoundSnapshot]:
     """Return the snapshots in the hosts' backup directories, in the control node's, and in earlier runs. S3 is not asked."""
-    directory, local, hosts = str(inventory.backup.directory), _local_directory(inventory), list(remotes)
+    directory, local, hosts = str(inventory.backup.directory), local_directory(inventory), list(remotes)
     with ThreadPoolExecutor(max_workers=len(hosts) + 2) as pool:
         searches = [
             *(pool.submit(search_host, remote, directory) for remote in hosts),

@@ -11,7 +11,7 @@ from abc import abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from requorum.audit.journal.records import Noted, RepairFound
 from requorum.audit.report.terms import REPAIR
@@ -21,12 +21,10 @@ from requorum.common.request import UndeleteRequest, quote_key
 from requorum.common.text import size
 from requorum.etcd.api.client import EtcdClient, Pair
 from requorum.etcd.storage.usage import estimate_usage
-from requorum.hosts.changes.base import Access, Change
-from requorum.hosts.clients.kubernetes.pause import Pause
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.facts.marker import RepairWork
 from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.run.change import Access, Change
 from requorum.run.description import Description, Item, SomeRun_co
+from requorum.run.diagnosis import Diagnosis, RepairWork
 from requorum.run.undelete.changes import (
     DELETED,
     ENDING,
@@ -37,9 +35,13 @@ from requorum.run.undelete.changes import (
     WRITTEN,
     CreateKeys,
 )
+from requorum.run.undelete.pause import Pause
+from requorum.run.verdict import Verdict
 
 if TYPE_CHECKING:
     from requorum.run.undelete.facts import Keys, OldKeys
+
+SomeDiagnosis = TypeVar("SomeDiagnosis", bound=Diagnosis)
 
 NO_QUORUM = "No member responds with a quorum."
 REFUSES_WRITES = "etcd refuses writes, because of an alarm or a full quota."
@@ -134,21 +136,21 @@ class BaseUndelete(Description[SomeRun_co]):
 
     # The diagnosis
 
-    def _refuse(self, found: Diagnosis, reason: str, denials: list[Problem]) -> Diagnosis:
+    def _refuse(self, found: SomeDiagnosis, reason: str, denials: list[Problem]) -> SomeDiagnosis:
         """Return the refusal of a cluster that takes no writes. If it only denies access, it may need no recovery."""
         recover = invocation.command("recovery", restore="")
         remedy = f"Recover the cluster, and then repeat this command:\n  {recover}"
         problem = Problem("undelete-not-writable", "", f"No keys can be brought back now. {reason}", remedy)
-        refusal = Diagnosis(Verdict.UNPROVEN, found.proof, settling=found.settling, down=found.down)
+        refusal = type(found)(Verdict.UNPROVEN, found.proof, settling=found.settling, down=found.down)
         return refusal.refused(denials or [problem])
 
-    def _accept(self, found: Diagnosis, members: tuple[str, ...]) -> Diagnosis:
+    def _accept(self, found: SomeDiagnosis, members: tuple[str, ...]) -> SomeDiagnosis:
         # The first member takes the writes. If the leader did, an election would void an approved plan.
-        return Diagnosis(
+        return type(found)(
             Verdict.UNDELETE, found.proof[:1], survivor=members[0], members=members, plans=(UndeletePlan(),)
         )
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: SomeDiagnosis) -> SomeDiagnosis:
         """Fill the plan with the missing keys."""
         if found.verdict is not Verdict.UNDELETE:
             return found

@@ -11,8 +11,7 @@ from itertools import islice
 
 from requorum.common import progress
 from requorum.etcd.api.client import EtcdClient, Pair
-from requorum.hosts.changes.base import Access, Change, ChangeFailedError
-from requorum.hosts.changes.files import WriteFile
+from requorum.run.change import Access, Change, ChangeFailedError
 
 WRITTEN, EXISTS, LEASE_ENDED = "written", "keys that exist now", "keys whose lease has ended"
 TOO_LARGE = "keys that exceed the request limit"
@@ -23,14 +22,6 @@ RETIRED = "keys that were written, and then expired or were removed by their con
 _OPERATIONS, _REQUEST_BYTES = 128, 1 << 20
 """These fit etcd's default limits. A cluster with lower ones rejects the request, which is then halved."""
 _TRIP_BATCHES, _TRIP_BYTES = 128, 8 << 20
-
-
-@dataclass(frozen=True)
-class NeedlessWrite(WriteFile):
-    """A write that an approved plan lists, but that a compaction has since made wrong. It leaves the file as it is."""
-
-    def test(self) -> str:
-        return "true"
 
 
 @dataclass(frozen=True)

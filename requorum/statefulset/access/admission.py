@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from requorum.common.text import size
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.statefulset.access.kubectl import Kubectl, PodRefusedError
 from requorum.statefulset.access.resources import list_choices, storage_limit, with_resources, with_storage
 from requorum.statefulset.access.retries import Backoff

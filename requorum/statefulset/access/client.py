@@ -11,8 +11,8 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
+from requorum.common.wording import lines
 from requorum.etcd.api.client import Creation, EtcdClient, Pair
-from requorum.hosts.diagnosis.wording import lines
 from requorum.remote.transactions import (
     HIDDEN_ERROR,
     KNOWN_ERRORS,

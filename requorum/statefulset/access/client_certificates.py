@@ -7,9 +7,9 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
+from requorum.etcd.tls.clients import describe_expired_clients
 from requorum.etcd.tls.clocks import Clock
-from requorum.hosts.facts.pki.ca import certificates_of
-from requorum.hosts.procedures.certificates.clients import describe_expired_clients
+from requorum.etcd.tls.pem import certificates_of
 from requorum.inventory import EtcdAuth
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.shell import load_script

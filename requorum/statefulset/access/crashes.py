@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.common.wording import command, lines
 from requorum.remote.errors import LastingError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.facts.log import parse_container_log

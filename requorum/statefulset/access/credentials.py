@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-from requorum.hosts.facts.pki.ca import certificates_of
+from requorum.etcd.tls.pem import certificates_of
 from requorum.inventory import EtcdAuth
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 from requorum.remote.credentials import Secret

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from requorum.common import progress
+from requorum.common.wording import lines
+from requorum.etcd.api.client import PROBE
+from requorum.etcd.api.responses import Hash, MemberList, Status, denial_in, parse_hash, parse_list, parse_status
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.diagnosis.wording import lines
-from requorum.hosts.facts.shell import PROBE
-from requorum.hosts.facts.state.api import Hash, MemberList, Status, denial_in, parse_hash, parse_list, parse_status
-from requorum.hosts.procedures.backup.verification import read_saved_snapshot
 from requorum.inventory import EtcdAuth
+from requorum.offline.backups.snapshot_file import read_saved_snapshot
 from requorum.remote import RemoteError
 from requorum.remote.recording import harmless
 from requorum.statefulset.access.credentials import Credentials, choose_credentials

@@ -16,13 +16,13 @@ from typing import IO
 
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.threads import read_each
-from requorum.hosts.diagnosis.wording import lines
-from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.common.wording import lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import CONTROL_NODE_LABEL, CommandEnded, RemoteError, Result
 from requorum.remote.recording import recorded_command, recorded_errors, recorded_output
 from requorum.remote.redact import redact
 from requorum.remote.result import OnCommand, as_text
+from requorum.run.roles import CONTROL_NODE
 from requorum.statefulset.access import retries
 from requorum.statefulset.access.connections import IdleConnections
 from requorum.statefulset.access.proxy import Proxy, Response

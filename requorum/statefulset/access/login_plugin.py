@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, cast
 
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.remote import RemoteError
 from requorum.remote.result import as_text
 from requorum.statefulset.access.kubectl import Kubectl, last_error

@@ -8,10 +8,10 @@ from dataclasses import replace
 from functools import partial
 
 from requorum.common.threads import map_concurrently
+from requorum.etcd.api.responses import Member
 from requorum.etcd.config.model import variable_of
 from requorum.etcd.config.start_log import parse_last_start
 from requorum.etcd.storage.backend import DbMember
-from requorum.hosts.facts.state.api import Member
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.pods import TemporaryPods

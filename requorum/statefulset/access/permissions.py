@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.common.wording import command, lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl

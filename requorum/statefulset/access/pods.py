@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from requorum.common.threads import map_concurrently
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
 from requorum.statefulset.access import programs

@@ -10,7 +10,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
 

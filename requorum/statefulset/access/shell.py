@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from requorum.common import bundle
 from requorum.common.threads import start_daemon
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.remote import RemoteError, Result
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.result import as_text

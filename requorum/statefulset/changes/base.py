@@ -6,10 +6,10 @@ from abc import abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from requorum.hosts.changes.base import Change, ChangeFailedError
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.remote import RemoteError
 from requorum.remote.errors import ConnectionLostError, LastingError
+from requorum.run.change import Change, ChangeFailedError
 from requorum.statefulset.access.etcdctl import EtcdctlError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pods import START_SECONDS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import partial
 
-from requorum.hosts.changes.base import ChangeFailedError
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.lock import annotation_path, setting
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.changes.base import ClusterChange

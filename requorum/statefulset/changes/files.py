@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Literal
 
 from requorum.etcd.bump import restore_flags
-from requorum.hosts.changes.base import ChangeFailedError
 from requorum.offline.backups.format import sha256_of
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.output import OutputError
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import restore_snapshot, writing_locally

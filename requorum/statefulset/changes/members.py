@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Literal
 
 from requorum.common import progress
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal import sandbox_log
-from requorum.hosts.changes.base import ChangeFailedError
-from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.remote import temp_directory
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.pods import START_SECONDS
 from requorum.statefulset.access.session import Session

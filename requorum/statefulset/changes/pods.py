@@ -11,7 +11,7 @@ from functools import partial
 
 from requorum.audit.journal.file import utc_now
 from requorum.common.threads import read_each
-from requorum.hosts.changes.base import ChangeFailedError
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.lock import HEARTBEAT, setting
 from requorum.statefulset.access.manifests import member_pod, own_pod, parked_pod, parking_patch, placeholder_pod

@@ -16,7 +16,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.hosts.facts.bump import V2_NODE, V2_WRITE
+from requorum.etcd.storage.v2_keys import V2_NODE, V2_WRITE
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.inspection.comparison import share_history
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input

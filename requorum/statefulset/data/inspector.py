@@ -12,10 +12,10 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.common.request import Request
 from requorum.common.threads import read_each
+from requorum.common.wording import as_sentence, lines
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.hosts.diagnosis.wording import as_sentence, lines
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.reading.sides import explain_failure, measure_loss

@@ -13,13 +13,13 @@ import posixpath
 from pathlib import Path
 from typing import Any
 
+from requorum.etcd.api.responses import MemberList
 from requorum.etcd.config.values import LOCAL_PEER_URL, PEER_URLS, split_urls
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.wal import sandbox_log
 from requorum.etcd.storage.wal.segment import crc32c
-from requorum.hosts.facts.state.api import MemberList
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.observations import Source
 from requorum.statefulset.facts.survey import Replica

@@ -13,9 +13,9 @@ from requorum.etcd.storage.mvcc import Keyspace
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.requests import Auth, read_request, read_sender
 from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.tls.clients import ClientCertificate
+from requorum.etcd.tls.pem import certificates_of
 from requorum.etcd.versions import capabilities
-from requorum.hosts.facts.pki.ca import certificates_of
-from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
 from requorum.offline.backups.snapshot_file import FileImage, read_users
 from requorum.statefulset.access.credentials import choose_credentials

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from posixpath import basename, dirname
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.pod_files import search_claim
 from requorum.statefulset.access.shell import PodShell

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 
-from requorum.hosts.facts.pki.ca import certificates_of
-from requorum.hosts.facts.pki.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
+from requorum.etcd.tls.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
+from requorum.etcd.tls.pem import certificates_of
 from requorum.statefulset.facts.settings import Settings
 
 

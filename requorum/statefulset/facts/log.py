@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from requorum.common.parsing.etcd_messages import BOOTSTRAPPED, HAS_LEADER, NO_LEADER, REMOVED, any_of
 from requorum.common.parsing.urls import HIDDEN
-from requorum.hosts.facts.state.service_log import FATAL, parse_crash, parse_errors
+from requorum.offline.logs.errors import FATAL, list_last_messages, parse_crash
 from requorum.remote.probes.disk import FULL_DISK_ERRORS
 
 _ERROR = re.compile(rf"{FATAL}|^\S+ Error: |ERROR.{{0,8}} ==> ")
@@ -64,7 +64,7 @@ def parse_container_log(text: str) -> ContainerLog:
         errors = [record for record in records if _WARNING.search(record) and not _ROUTINE.search(record)]
     crash = parse_crash(f"0\n{text}")
     return ContainerLog(
-        errors=parse_errors("\n".join(["", *errors])),
+        errors=list_last_messages("\n".join(errors)),
         crash=crash.message if crash else "",
         is_rejected=bool(_REJECTION.search(text)),
         is_out_of_space=any(message.lower() in text.lower() for message in FULL_DISK_ERRORS),
@@ -82,7 +82,7 @@ def _find_script_output(records: list[str]) -> tuple[str, ...]:
             output.clear()
         elif not _TRACE.match(record):
             output.append(_hide_passwords(record))
-    return parse_errors("\n".join(["", *output]))
+    return list_last_messages("\n".join(output))
 
 
 def _hide_passwords(record: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from requorum.hosts.facts.state.login import ClientCertificate
+from requorum.etcd.tls.clients import ClientCertificate
 from requorum.statefulset.facts.certificates import PodCertificates
 
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from requorum.etcd.api.responses import Member, MemberList, Status
 from requorum.etcd.storage.backend import DbMember
-from requorum.hosts.facts.state.api import Member, MemberList, Status
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Marker, Rebuild, Replacement

@@ -7,9 +7,9 @@ from dataclasses import replace
 from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.common.text import plural
+from requorum.common.wording import command, lines
 from requorum.etcd.storage.membership import quorum_of
-from requorum.hosts.diagnosis.rollback import RollbackPlan
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.run.diagnosis import RollbackPlan
 from requorum.statefulset.facts.marker import Marker
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.traps import check_start_without_quorum, describe_removal_hook

@@ -9,12 +9,13 @@ from __future__ import annotations
 from requorum.common import invocation
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import plural, size
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
-from requorum.hosts.diagnosis.wording import command, lines, member_name
-from requorum.hosts.facts.state.api import MemberList
+from requorum.common.wording import command, lines
+from requorum.etcd.alarms import CORRUPT, NOSPACE
+from requorum.etcd.api.member_names import member_name
+from requorum.etcd.api.responses import MemberList
 from requorum.inventory.statefulset import Target
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.space import SEGMENT
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim, Pod
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume

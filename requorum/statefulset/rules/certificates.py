@@ -12,7 +12,7 @@ from dataclasses import replace
 from cryptography import x509
 
 from requorum.common.problems import Problem
-from requorum.hosts.facts.pki.certificates import PAIRS, Certificates, check_purpose, names_in, trusted_by
+from requorum.etcd.tls.certificates import PAIRS, Certificates, check_purpose, names_in, trusted_by
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
+from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.statefulset.facts.clock import ClockOffset
 
 

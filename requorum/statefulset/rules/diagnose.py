@@ -9,12 +9,13 @@ from requorum.common import invocation
 from requorum.common.consent import Consent
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
+from requorum.common.wording import Routine, command, lines, rerun_with
+from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.etcd.storage.membership import quorum_of
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.diagnosis.wording import Routine, command, lines, rerun_with
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.loss import Loss
 from requorum.run.outlook import Outlook, add_decisions
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Replica, Survey, names_of

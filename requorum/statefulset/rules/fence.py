@@ -17,9 +17,9 @@ from requorum.common import invocation
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import command, lines
+from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.membership import quorum_of
-from requorum.hosts.diagnosis.wording import command, lines
-from requorum.hosts.facts.state.api import MemberList
 from requorum.statefulset.facts.settings import BITNAMI_VOLUME
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume

@@ -8,11 +8,11 @@ from itertools import combinations, permutations
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import RefusalError
+from requorum.etcd.alarms import CORRUPT, NOSPACE
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import with_known_urls
 from requorum.etcd.storage.usage import Usage
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.fence import find_given_up

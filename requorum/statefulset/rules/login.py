@@ -9,11 +9,11 @@ from collections.abc import Collection
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.etcd.storage.auth_store import AuthStore
+from requorum.etcd.tls.certificates import trusted_by
 from requorum.etcd.tls.clocks import check_offset
-from requorum.hosts.diagnosis.wording import command, lines
-from requorum.hosts.facts.pki.ca import is_valid
-from requorum.hosts.facts.pki.certificates import trusted_by
+from requorum.etcd.tls.pem import is_valid
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.obstacles import Obstacle

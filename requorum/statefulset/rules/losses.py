@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from requorum.common.consent import LossKind
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.run.choices import describe_choice
 from requorum.run.loss import Loss
 from requorum.statefulset.facts.marker import PLAIN_RESTORE

@@ -11,10 +11,10 @@ from requorum.common.consent import Consent
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem, refuse_if
 from requorum.common.text import plural
+from requorum.common.wording import command, lines, rerun_with
+from requorum.etcd.alarms import NOSPACE
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.key_loss import KeyLoss
-from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
-from requorum.hosts.diagnosis.wording import command, lines, rerun_with
-from requorum.hosts.facts.state.api import Member
 from requorum.run.choices import describe_choice
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import NearbyData, Volume

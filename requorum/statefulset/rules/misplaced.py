@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import lines
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.hosts.diagnosis.wording import lines
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.traps import check_storage

@@ -12,8 +12,8 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from requorum.common.problems import Problem, RefusalError, refuse_if
+from requorum.common.wording import command, lines
 from requorum.etcd.versions import numbers_of
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.statefulset.facts.settings import Json
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.rules.work import Inspector, Work

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 from requorum.common.decisions import Decisions
 from requorum.common.problems import RefusalError, refuse_if
+from requorum.etcd.alarms import NOSPACE
+from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
-from requorum.hosts.facts.state.api import MemberList
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume

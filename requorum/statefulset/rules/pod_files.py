@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.etcd.tls.certificates import NOT_YET_VALID
 from requorum.etcd.tls.clocks import Clock
-from requorum.hosts.facts.pki.certificates import NOT_YET_VALID
 from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Sequence
 from urllib.parse import parse_qs
 
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.statefulset.facts.settings import Json
 from requorum.statefulset.facts.survey import Replica, Survey
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.hosts.diagnosis.preflight.capacity import can_keep_history, has_room
+from requorum.etcd.alarms import can_keep_history, has_room
 from requorum.statefulset.facts.settings import Settings
 from requorum.statefulset.facts.survey import Survey
 

@@ -13,9 +13,9 @@ from requorum.common.consent import Consent
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
 from requorum.common.text import plural
-from requorum.hosts.diagnosis.preflight.capacity import NOSPACE
-from requorum.hosts.diagnosis.preflight.space import SEGMENT, Place, check_room
-from requorum.hosts.diagnosis.wording import lines, rerun_with
+from requorum.common.wording import lines, rerun_with
+from requorum.etcd.alarms import NOSPACE
+from requorum.remote.probes.space import SEGMENT, Place, check_room
 from requorum.statefulset.facts.lineage import list_old_ids
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import pack_clusters

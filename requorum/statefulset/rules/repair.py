@@ -13,12 +13,12 @@ from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.common.text import size
+from requorum.common.wording import lines
+from requorum.etcd.alarms import CORRUPT, NOSPACE, suggest_quota
+from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE, suggest_quota
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
-from requorum.hosts.diagnosis.wording import lines
-from requorum.hosts.facts.state.api import MemberList
+from requorum.remote.probes.space import SEGMENT
 from requorum.run.choices import describe_keyless
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.wording import lines
+from requorum.common.wording import lines
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Pod, Workload
 from requorum.statefulset.facts.survey import Survey
 

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator
 
 from requorum.common import bundle
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.etcd.versions import capabilities
-from requorum.hosts.diagnosis.preflight.space import Place, check_room
-from requorum.hosts.diagnosis.wording import command, lines
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.space import Place, check_room
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.observations import find_pending_changes
 from requorum.statefulset.facts.survey import RESTORE_LIST, Replica, Survey

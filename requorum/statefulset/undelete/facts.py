@@ -10,7 +10,6 @@ from requorum.common.problems import Problem
 from requorum.common.request import UndeleteRequest
 from requorum.etcd.api.client import Pair
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
 from requorum.inventory import Inventory
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.advice import UndeleteAdvice
@@ -18,6 +17,7 @@ from requorum.offline.salvage.paths import PathProvider
 from requorum.offline.salvage.rebuild import rebuild
 from requorum.offline.salvage.sources import Sources
 from requorum.remote import temp_directory
+from requorum.remote.probes.space import SEGMENT
 from requorum.run.undelete.facts import Keys, OldKeys
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.data.inspector import VolumeInspector

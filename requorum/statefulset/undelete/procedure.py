@@ -6,16 +6,17 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from requorum.common.problems import Problem, RefusalError
+from requorum.common.wording import lines
+from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.etcd.api.client import EtcdClient
-from requorum.hosts.changes.base import Change
-from requorum.hosts.clients.kubernetes.pause import Pause
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, NOSPACE
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.diagnosis.wording import lines
-from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.run.change import Change
 from requorum.run.description import Item
-from requorum.run.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.roles import CONTROL_NODE
+from requorum.run.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, SomeDiagnosis, Space
 from requorum.run.undelete.facts import OldKeys
+from requorum.run.undelete.pause import Pause
+from requorum.run.verdict import Verdict
 from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.changes.pods import RemoveOwnPods
 from requorum.statefulset.facts.survey import names_of
@@ -46,7 +47,7 @@ class Undelete(BaseUndelete[StatefulSetRun]):
             return self._refuse(state, reason, denials)
         return self._accept(state, names_of(survey.serving))
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: SomeDiagnosis) -> SomeDiagnosis:
         try:
             return super().diagnose(found)
         except RefusalError as refusal:

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.changes.backup import CopyTree, SaveSnapshot
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.recovery.backups.member_copies import has_database, has_wal
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts, name
 from tests.unit.local_shell import LocalShell, stand_in
 

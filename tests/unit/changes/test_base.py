@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from requorum import api
-from requorum.hosts.changes import ChangeFailedError, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.changes.service import StopEtcd
 from requorum.hosts.facts.host import HostFacts
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said
 

@@ -15,9 +15,9 @@ import pytest
 
 from requorum.audit.plan_file import stable_text
 from requorum.hosts import operations
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.changes.data_dir import MoveAside, MoveBack
 from requorum.hosts.facts.host import HostFacts
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import STOPPED, conf, facts, machine, name, recovery_marker, unit
 from tests.unit.local_shell import LocalShell, Said
 

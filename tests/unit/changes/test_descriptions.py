@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.backup import CopyTree, SaveSnapshot
 from requorum.hosts.changes.data_dir import MoveAside, MoveBack
 from requorum.hosts.changes.fetch import FetchTree
@@ -18,6 +17,7 @@ from requorum.hosts.clients.ansible.changes import CopyLocalFile
 from requorum.hosts.clients.openshift.snapshot import SaveSnapshotByOc
 from requorum.hosts.launchers.runtimes.static_pod.changes import ParkManifest, SaveManifest
 from requorum.hosts.procedures.v2.changes import BackUpV2
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell
 

@@ -11,13 +11,13 @@ import pytest
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended
-from requorum.hosts.changes import Change
-from requorum.hosts.changes.base import Shell
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.changes.model import HostModel
 from requorum.hosts.facts import marker as marks
 from requorum.remote import ConnectionLostError, Remote
-from requorum.run.executor import ChangeStoppedError, Executor, Model, OrphanedError
+from requorum.run.change import Change, Shell
+from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
 from tests.unit.builders import facts, name
 from tests.unit.local_shell import LocalShell
 
@@ -31,7 +31,7 @@ def journal(tmp_path: Path) -> Journal:
     return Journal(directory / "journal.jsonl")
 
 
-def executor(journal: Journal, *, model: Model | None = None, alive: bool = True) -> Executor:
+def executor(journal: Journal, *, model: HostModel | None = None, alive: bool = True) -> Executor:
     shells = {name(0): cast(Remote, LocalShell())}
     return Executor(shells, journal, STEP, model=model, alive=lambda: alive)
 
@@ -111,7 +111,7 @@ def test_a_worker_without_a_controller_changes_nothing(tmp_path: Path, journal: 
 def test_a_plan_simulates_and_changes_nothing(tmp_path: Path, journal: Journal) -> None:
     path = tmp_path / "a"
     path.touch()
-    model = Model({name(0): facts(0)})
+    model = HostModel({name(0): facts(0)})
     changes: list[Change] = [RemoveFile(name(0), str(path)), RemoveFile(name(0), marks.PATH)]
     executor(journal, model=model).apply(changes)
     assert path.exists()
@@ -122,7 +122,7 @@ def test_a_plan_simulates_and_changes_nothing(tmp_path: Path, journal: Journal) 
 def test_paths_in_the_run_directory_are_journaled_as_relative(journal: Journal) -> None:
     """The report is in that directory too, and may be read on another machine."""
     copy = journal.path.parent / "backup" / "etcd-0.tar.gz"
-    executor(journal, model=Model({name(0): facts(0)})).apply([FetchTree(name(0), "/backup/x", str(copy))])
+    executor(journal, model=HostModel({name(0): facts(0)})).apply([FetchTree(name(0), "/backup/x", str(copy))])
     assert journaled(journal) == ["planned fetch /backup/x to backup/etcd-0.tar.gz"]
 
 

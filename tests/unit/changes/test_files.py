@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config import env_file
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.changes.base import ChangeSequence
 from requorum.hosts.changes.data_dir import MoveAside
 from requorum.hosts.changes.files import EditFile, RemoveFile, RemoveUnfinished, RestoreFile, WriteFile
 from requorum.hosts.facts import marker as markers
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import conf, facts, name, parse_conf, recovery_marker
 from tests.unit.local_shell import LocalShell, stand_in
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts import operations
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import client, conf, facts, healthy, healthy_api, machine, member, members, name, node, peer
 from tests.unit.local_shell import LocalShell, stand_in
 

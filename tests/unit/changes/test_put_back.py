@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes.base import Change
 from requorum.hosts.changes.put_back import PutBackOpenFiles
+from requorum.run.change import Change
 
 OPEN = {"snap/db": "database", "wal/0-0.wal": "first", "wal/1-9.wal": "second"}
 ALL = {**OPEN, "snap/2-5.snap": "snapshot"}

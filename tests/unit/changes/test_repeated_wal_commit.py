@@ -11,11 +11,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.wal import CommitWal, RestoreWal, wal_written_since
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.system import Machine
 from requorum.hosts.operations.etcd import move_member_aside
+from requorum.run.change import Change, ChangeFailedError
 from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, recovery_marker, unit
 from tests.unit.etcd.wal_writer import FIRST

@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError, wal
+from requorum.hosts.changes import wal
 from requorum.hosts.changes.service import RunEtcd
 from requorum.hosts.changes.wal import RestoreWal, wal_written_since
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.system import COMMITTED
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
 

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import Change, ChangeFailedError, service
+from requorum.hosts.changes import service
 from requorum.hosts.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
 from requorum.hosts.launchers.facts.service import FENCE, FORCE
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import (  # fmt: skip
     CRASHED,
     DEAF,

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.hosts.launchers.runtimes.static_pod.changes import StartPod
 from requorum.hosts.launchers.runtimes.static_pod.kubelet import RunPod
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
 JSON = (

@@ -8,14 +8,16 @@ from requorum.common.decisions import Decisions
 from requorum.hosts.diagnosis.assessment.means import Means
 from requorum.hosts.diagnosis.preflight.stopped import START
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
+from requorum.run.verdict import Verdict
 from tests.unit.builders import inventory, name, names
 from tests.unit.diagnosis.messages import advice, codes, proof
 
 
-def decided(hosts: Survey, flags: Decisions, given: Inventory | None = None) -> Diagnosis:
+def decided(hosts: Survey, flags: Decisions, given: Inventory | None = None) -> HostDiagnosis:
     """Return the diagnosis of a run that has these flags and can start members."""
     return diagnose(with_decisions(given or inventory(len(hosts)), flags), hosts, means=Means({START}))
 

@@ -6,31 +6,31 @@ import re
 from dataclasses import replace
 
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 
 
-def codes(found: Diagnosis) -> list[tuple[str, str]]:
+def codes(found: HostDiagnosis) -> list[tuple[str, str]]:
     """Return the code and the host of each problem, in order."""
     return [(problem.code, problem.host) for problem in found.problems]
 
 
-def proof(found: Diagnosis) -> str:
+def proof(found: HostDiagnosis) -> str:
     """Return the proof as one text."""
     return "\n".join(found.proof)
 
 
-def advice(found: Diagnosis) -> str:
+def advice(found: HostDiagnosis) -> str:
     """Return the advice as one text."""
     return "\n".join(found.advice)
 
 
-def text(found: Diagnosis) -> str:
+def text(found: HostDiagnosis) -> str:
     """Return the proof, the advice and the loss as one text."""
     return "\n".join((*found.proof, *found.advice, found.loss))
 
 
-def commands(found: Diagnosis) -> list[tuple[str, str]]:
+def commands(found: HostDiagnosis) -> list[tuple[str, str]]:
     """Return each command in the advice, in order, with the host that was last addressed before it."""
     result = []
     for entry in found.advice:

@@ -26,14 +26,17 @@ from requorum.hosts.diagnosis.endpoints import advertised_urls, host_addresses, 
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
 from requorum.hosts.diagnosis.unreachable import likely_urls
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
 from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.survey.surveyor import foreign_urls
 from requorum.inventory import Inventory
 from requorum.run.loss import Unread
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit import builders
 from tests.unit.builders import (
     STARTING,
@@ -110,11 +113,11 @@ def inventory(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -
     return replace(base, etcd=replace(base.etcd, hosts=listed))
 
 
-def verdict(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Diagnosis:
+def verdict(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostDiagnosis:
     return diagnose(inventory(*hosts, lost=lost), survey(*hosts))
 
 
-def codes(found: Diagnosis) -> list[str]:
+def codes(found: HostDiagnosis) -> list[str]:
     return [problem.code for problem in found.problems]
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.file import Journal
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.base import ClientChange
+from requorum.hosts.changes.model import HostModel
 from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.clients.flannel import config as flanneld_conf
 from requorum.hosts.clients.flannel import operations as flannel_operations
@@ -25,10 +25,11 @@ from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.health import check_no_pending_restarts
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.hosts import not_root
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker as markers
 from requorum.hosts.facts.client_host import ClientHostFacts, ClientMachine, with_clients
-from requorum.hosts.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.operations.marker import remove_marker, write_force_marker
 from requorum.hosts.procedures.abort.rules import plan_rollback
@@ -41,7 +42,10 @@ from requorum.inventory import HostGroup, Inventory, PlainHost, Ssh
 from requorum.remote import Output
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock
-from requorum.run.executor import Executor, Model
+from requorum.run.change import Change
+from requorum.run.executor import Executor
+from requorum.run.unknown import MissingFactError, UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     emptied,
     facts,
@@ -100,7 +104,7 @@ KNOWN = host_addresses(apart(), THREE)
 
 def seen(
     hosts: dict[str, HostFacts | UnreachableHost], client_hosts: ClientSurvey, *, lost: tuple[int, ...] = ()
-) -> Diagnosis:
+) -> HostDiagnosis:
     declared = apart(lost=lost)
     return add_client_hosts(declared, hosts, client_hosts, diagnose(declared, hosts))
 
@@ -337,7 +341,7 @@ def test_every_client_on_a_host_is_rolled_back_masters_first(tmp_path: Path) -> 
 
 
 def test_plan_rejects_an_etcd_change_on_a_client_host(tmp_path: Path) -> None:
-    model = Model({}, client_hosts={M0: a_master(M0, 0, 1, 2, pending_restarts=("api",))})
+    model = HostModel({}, client_hosts={M0: a_master(M0, 0, 1, 2, pending_restarts=("api",))})
     executor = Executor({}, Journal(tmp_path / "journal.jsonl"), "s", model=model, alive=lambda: True)
     executor.apply(master_operations.restart(model.client_hosts[M0], "api"))
     assert check_no_pending_restarts(model.client_hosts[M0]) == []

@@ -6,14 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.api.responses import MemberList
 from requorum.hosts.clients.openshift import config as master_config
 from requorum.hosts.clients.openshift.facts import Master
 from requorum.hosts.diagnosis.endpoints import host_addresses, pending_client_work, unknown_urls, unserved_urls
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.state.api import MemberList
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, healthy, inventory, leaderless, member, name, names, peer, unreachable
 
 CONFIG = master_config.parse("etcdClientInfo:\n  urls:\n" + "".join(f"  - https://{name(n)}:2379\n" for n in range(3)))

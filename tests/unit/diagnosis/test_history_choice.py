@@ -13,7 +13,7 @@ from requorum.hosts.diagnosis.assessment.histories import History, identity
 from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE, Means
 from requorum.hosts.diagnosis.assessment.selection import compare_histories, select_history
 from requorum.hosts.facts.host import Agreement
-from requorum.hosts.facts.marker import RepairWork
+from requorum.run.diagnosis import RepairWork
 from tests.unit.builders import (
     FIVE,
     STOPPED,

@@ -8,10 +8,12 @@ import pytest
 
 from requorum.common import invocation
 from requorum.hosts.diagnosis.keep_stopped import stays_stopped
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
 from requorum.hosts.launchers.facts.service import Unit
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     CRASHED,
     FIVE,

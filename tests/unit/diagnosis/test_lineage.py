@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.changes.wal import RestoreWal
@@ -15,11 +16,11 @@ from requorum.hosts.diagnosis.lineage import (
     find_stale_members,
     is_half_forced,
 )
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.operations.etcd import restore_wal_for_rejoin
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     THREE,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.etcd.api.member_names import check_unique_names
-from requorum.hosts.facts.state.api import Member
+from requorum.etcd.api.responses import Member
 
 
 @pytest.mark.parametrize(("names", "count"), [(["a", "b", "c"], 0), (["a", "", ""], 0), (["a", "b", "a"], 1)])

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.lineage import (
@@ -18,7 +19,6 @@ from requorum.hosts.diagnosis.lineage import (
     host_of,
     removed_by,
 )
-from requorum.hosts.facts.state.api import MemberList
 from tests.unit.builders import (
     CLUSTER,
     THREE,

@@ -10,9 +10,10 @@ from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.hosts.diagnosis.addresses import with_move
 from requorum.hosts.diagnosis.preflight.links import check_links
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine import activity
 from requorum.hosts.facts.network.peers import Outcome
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     CRASHED,
     STARTING,

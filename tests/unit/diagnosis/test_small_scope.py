@@ -10,8 +10,11 @@ from itertools import combinations
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import name, unreachable
 from tests.unit.diagnosis.messages import with_starts
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks
@@ -27,7 +30,7 @@ class Case:
     world: World
     quorums: Quorums
     survey: Surveyed
-    found: Diagnosis
+    found: HostDiagnosis
     only_recoveries: bool
     """Every forced start was made by a recovery that was right to do so, given what it could see."""
 

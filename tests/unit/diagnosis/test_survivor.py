@@ -9,15 +9,18 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.survivor import candidates, choose_survivor
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.state.api import Member
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     data,
@@ -228,7 +231,7 @@ def of_seven(n: int, end: int, revision: int, **more: Any) -> HostFacts:
     return with_data(n, members(*range(7)), last=(2, end), commit=end, consistent=end, revision=revision, **more)
 
 
-def diagnosed(flags: Decisions, *hosts: HostFacts, keep_tail: bool = True) -> Diagnosis:
+def diagnosed(flags: Decisions, *hosts: HostFacts, keep_tail: bool = True) -> HostDiagnosis:
     """Return the diagnosis of a cluster of seven, whose other hosts are lost."""
     lost = range(len(hosts), 7)
     declared = inventory(7, lost=lost)

@@ -7,14 +7,15 @@ from dataclasses import replace
 import pytest
 
 from requorum.hosts.diagnosis.health import upgrade_notes
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.marker import line_of
+from requorum.run.verdict import Verdict
 from tests.unit.builders import facts, healthy, machine, members, names, recovery_marker
 
 
 def notes(verdict: Verdict, joiners: tuple[str, ...], *versions: str) -> list[str]:
     hosts = [facts(n, machine=machine(n, etcd_version=version)) for n, version in enumerate(versions)]
-    return upgrade_notes(Diagnosis(verdict, proof=(), joiners=joiners, others=joiners), hosts)
+    return upgrade_notes(HostDiagnosis(verdict, proof=(), joiners=joiners, others=joiners), hosts)
 
 
 @pytest.mark.parametrize("version", ["3.5.1", "3.5.19"])
@@ -42,9 +43,9 @@ def test_a_resumed_run_warns_only_if_a_member_was_added(listed: tuple[int, ...],
         members=tuple(line_of(member.id, member.peer_urls, learner=False) for member in members(0, 1)),
     )
     host = replace(healthy(0, members(*listed), marker=marker), machine=machine(0, etcd_version="3.5.16"))
-    assert bool(upgrade_notes(Diagnosis(Verdict.UNFINISHED, proof=()), [host])) == warns
+    assert bool(upgrade_notes(HostDiagnosis(Verdict.UNFINISHED, proof=()), [host])) == warns
 
 
 def test_a_learner_that_is_only_promoted_gets_the_warning() -> None:
     host = replace(healthy(0, members(0, 1, learners=[1])), machine=machine(0, etcd_version="3.5.16"))
-    assert upgrade_notes(Diagnosis(Verdict.UNFINISHED, proof=()), [host])
+    assert upgrade_notes(HostDiagnosis(Verdict.UNFINISHED, proof=()), [host])

@@ -10,7 +10,7 @@ from cryptography import x509
 
 from lab import flannel
 from lab.spec import Spec, hosts_of
-from requorum.hosts.facts.pki.certificates import RENEWAL, has_issued, names_in
+from requorum.etcd.tls.certificates import RENEWAL, has_issued, names_in
 from requorum.hosts.procedures.certificates.changes import MakeRequest
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES

@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.recovery.roles import CONTROL_NODE
+from requorum.hosts.plugin.targets import targets
 from requorum.hosts.recovery.run import Run
-from requorum.plugin.scheduling.selection import targets
+from requorum.run.roles import CONTROL_NODE
 from tests.unit.builders import emptied, inventory, name, stopped, survey
 from tests.unit.docs.test_step_table import PROJECT, steps_in, steps_of
 

@@ -13,12 +13,12 @@ import pytest
 
 from requorum.audit.journal.records import BackupVerified, KeysDiscarded, Noted
 from requorum.audit.report.render import write_all
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.hosts.diagnosis.assessment.hosts import CRASHES, Assessment, Standing
 from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE
 from requorum.hosts.diagnosis.restores import RestorePlan
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.facts.marker import RepairWork, Restore
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.operations.etcd import move_member_aside
 from requorum.hosts.recovery.discarded.hosts import HostData
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
@@ -28,8 +28,10 @@ from requorum.offline.salvage.reading.sides import measure_loss
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote.probes.disk import Room
 from requorum.run import discarded as listing
+from requorum.run.diagnosis import RepairWork
 from requorum.run.discarded import KEYS_IN_REPORT, list_discarded
 from requorum.run.snapshots.search import search_runs
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, inventory, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample
@@ -142,7 +144,7 @@ def test_the_last_write_in_a_separate_wal_is_listed_and_can_be_read(run: Run, tm
         with tarfile.open(run.backup_folder / f"{label}.tar.gz", "w:gz") as archive:
             archive.add(file, name)
         run.journal.add(BackupVerified("", label[0], "", f"backup/{label}.tar.gz", "", ""))
-    run.diagnosis = Diagnosis(Verdict.DEGRADED, (), survivor="b")
+    run.diagnosis = HostDiagnosis(Verdict.DEGRADED, (), survivor="b")
     list_discarded(run, ["a"], HostData(run))
     [record] = recorded(run, KeysDiscarded)
     assert (record.only, record.doubt) == (("/last",), "")
@@ -179,7 +181,7 @@ def test_one_comparison_gives_the_cost_of_both_choices(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("repair", [HISTORIES, REPLACE])
 def test_a_repair_lists_its_hosts_unless_their_data_is_only_damaged(repair: str) -> None:
-    diagnosis = Diagnosis(Verdict.UNFINISHED, (), repairs=(RepairWork(repair, ("a", "b"), (("id", "why"),)),))
+    diagnosis = HostDiagnosis(Verdict.UNFINISHED, (), repairs=(RepairWork(repair, ("a", "b"), (("id", "why"),)),))
     assert find_discarding_hosts(diagnosis, inventory()) == {"a", "b"}
     crashed = replace(diagnosis, assessments=(Assessment("b", Standing.FAULTY, reason=CRASHES),))
     assert find_discarding_hosts(crashed, inventory()) == {"a"}
@@ -191,7 +193,7 @@ def test_a_repair_lists_its_hosts_unless_their_data_is_only_damaged(repair: str)
 )
 def test_a_restore_lists_keys_if_it_goes_back(replayed: Replayed | None, accept_loss: bool, hosts: set[str]) -> None:
     plan = RestorePlan(Restore("", "", (), replayed=replayed))
-    diagnosis = Diagnosis(Verdict.RESTORE, (), members=("a",), plans=(plan,))
+    diagnosis = HostDiagnosis(Verdict.RESTORE, (), members=("a",), plans=(plan,))
     assert find_discarding_hosts(diagnosis, inventory(accept_loss=accept_loss)) == hosts
 
 
@@ -202,7 +204,7 @@ def test_a_restore_fetches_what_it_moved_aside_and_no_search_recommends_that(run
     run.recovery = run.name
     run.survey = {host.name: host}
     run.remotes = {host.name: LocalShell()}
-    run.diagnosis = Diagnosis(Verdict.RESTORE, (), plans=(RestorePlan(Restore("", "", ()), snapshot),))
+    run.diagnosis = HostDiagnosis(Verdict.RESTORE, (), plans=(RestorePlan(Restore("", "", ()), snapshot),))
     assert HostData(run).copies(host.name) == []
     for change in move_member_aside(host, run.recovery):
         change.do(LocalShell())

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts.changes.files import RemoveFile
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
 from requorum.hosts.launchers.containers.pod import Pod
@@ -26,6 +26,8 @@ from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,

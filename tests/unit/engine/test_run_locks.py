@@ -10,10 +10,9 @@ import pytest
 
 from requorum.audit.journal.records import ChangeEnded, ChangeResult, VerdictGiven
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.clients.registry import platforms_for
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import PATH, marker_test
 from requorum.hosts.procedures import inspection
@@ -22,6 +21,8 @@ from requorum.hosts.recovery.locks import refuse_if_locked
 from requorum.hosts.recovery.run import Run
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import FREE, HostLock
+from requorum.run.change import Change
+from requorum.run.verdict import Verdict
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell
 
@@ -132,7 +133,7 @@ def test_unfinished_change_of_a_killed_run_is_reported(tmp_path: Path) -> None:
 def test_verdict_is_journaled_with_its_problem_codes(tmp_path: Path) -> None:
     run = run_with(tmp_path, FREE, FREE)
     problems = tuple(Problem("not-root", name(n), "Not root.") for n in (0, 1))
-    run.diagnosis = Diagnosis(Verdict.HEALTHY, (), problems=problems, never_written=True)
+    run.diagnosis = HostDiagnosis(Verdict.HEALTHY, (), problems=problems, never_written=True)
     run.begin()
     inspection.record_verdict(run)
     [verdict] = [entry.record for entry in run.journal.entries() if isinstance(entry.record, VerdictGiven)]

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from requorum.etcd.api.responses import Api, parse_hash, parse_list, parse_status
 from requorum.etcd.config import env_file
 from requorum.hosts.facts.host import commands
 from requorum.hosts.facts.machine import process
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.pki import certificates
 from requorum.hosts.facts.state import api as members
-from requorum.hosts.facts.state.api import Api
 from requorum.hosts.launchers.facts.service import FENCE, Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from tests.unit.builders import parse_conf
@@ -275,13 +275,13 @@ def test_member_without_a_leader_is_not_queried(state: str) -> None:
 @pytest.mark.parametrize(("version", "learner"), [("3.3.25", False), ("3.4.23", True), ("3.5.16", True)])
 def test_etcdctl_of_every_version(version: str, learner: bool) -> None:
     recorded = json.loads((RECORDED / "etcdctl" / f"{version}.json").read_text(encoding="utf-8"))
-    listed = members.parse_list(json.dumps(recorded["list"]))
-    status = members.parse_status(json.dumps(recorded["status"]))
+    listed = parse_list(json.dumps(recorded["list"]))
+    status = parse_status(json.dumps(recorded["status"]))
     one = next(m for m in listed.members if m.name == "m0")
     new = next(m for m in listed.members if m.name == "")
     assert (new.peer_urls, new.client_urls, new.is_learner) == (("http://127.0.0.1:1",), (), learner)
     assert (status.version, status.member_id, status.leader) == (version, one.id, one.id)
-    hashkv = members.parse_hash(json.dumps(recorded["hash"]))
+    hashkv = parse_hash(json.dumps(recorded["hash"]))
     assert (hashkv.cluster_id, hashkv.value > 0) == (listed.cluster_id, True)
     assert status.cluster_id == listed.cluster_id
     assert (status.raft_term, status.revision) == (2, 1)
@@ -290,7 +290,7 @@ def test_etcdctl_of_every_version(version: str, learner: bool) -> None:
     assert one.hex_id == f"{one.id:x}"
 
 
-READERS: tuple[Callable[[str], object], ...] = (members.parse_list, members.parse_status, members.parse_hash)
+READERS: tuple[Callable[[str], object], ...] = (parse_list, parse_status, parse_hash)
 
 
 @pytest.mark.parametrize("read", READERS)

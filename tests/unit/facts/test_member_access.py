@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.api import API_COMMAND, NOT_ACCEPTING
+from requorum.run.verdict import Verdict
 from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, name, survey
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 
@@ -152,7 +154,7 @@ def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tupl
     """Whichever member responds there, the advice must not move data or stop etcd."""
     common = "https://etcd.example.com:2379"
 
-    def found(urls: str) -> Diagnosis:
+    def found(urls: str) -> HostDiagnosis:
         hosts = [
             facts(n, api=healthy_api(who, members(*THREE)), conf=conf(n, ETCD_ADVERTISE_CLIENT_URLS=urls.format(n)))
             for n, who in zip(THREE, among, strict=True)

@@ -12,13 +12,14 @@ from requorum.cli.init.from_host import draft_from_members, find_members, with_m
 from requorum.cli.init.probe import Probe
 from requorum.cli.init.render import render
 from requorum.cli.init.target import Target, parse_target
+from requorum.etcd.api.responses import Member
 from requorum.hosts.diagnosis.lineage import host_of
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import line_of
-from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory, Ssh, load
 from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.remote import UnreachableError
+from requorum.run.unknown import UnreachableHost
 from tests.unit import builders as b
 from tests.unit.init.conftest import Init
 

@@ -11,10 +11,10 @@ import pytest
 from requorum.cli import main
 from requorum.hosts.diagnosis.health import reachability
 from requorum.hosts.diagnosis.unreachable import unreachable_host_problem
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.recovery.backups.fetch import check_reports_location
 from requorum.inventory import InventoryError, find_misplaced, load, this_machine
 from requorum.inventory.this_machine import own_addresses
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import conf, facts
 
 RECORDS = {"alias.example.com": "192.0.2.1", "cp-0.other.example.com": "192.0.2.2", "localhost": "127.0.0.1"}

@@ -15,7 +15,6 @@ from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
 from requorum.hosts.diagnosis.assessment.survivor import candidates
@@ -27,6 +26,7 @@ from requorum.hosts.operations.backup import BackupPaths, back_up_data
 from requorum.hosts.operations.etcd import commit_wal, move_member_aside
 from requorum.hosts.operations.fence import fence_host
 from requorum.hosts.recovery.fixtures.cluster import commit_wal_advice
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import conf, data, facts, node, process
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample

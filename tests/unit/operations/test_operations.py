@@ -9,7 +9,6 @@ import pytest
 
 from requorum.etcd.config import env_file
 from requorum.hosts import operations
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.backup import CopyTree, SaveSnapshot
 from requorum.hosts.changes.data_dir import MoveAside
 from requorum.hosts.changes.fetch import FetchTree
@@ -17,9 +16,11 @@ from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
 from requorum.hosts.changes.service import EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
 from requorum.hosts.facts import marker as marks
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.service import FENCE, FORCE, FORCE_ENVIRONMENT
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 from tests.unit.builders import (
     CRASHED,
     STOPPED,

@@ -16,7 +16,6 @@ from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
 from requorum.hosts import operations
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.data_dir import CreateDataDir
 from requorum.hosts.changes.files import RemoveUnfinished
@@ -29,6 +28,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths, copy_of
 from requorum.hosts.procedures.abort.rules import rollback_actions
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import emptied, healthy, leaderless, machine, name, peer, recovery_marker, stopped
 from tests.unit.diagnosis.preflight.test_capacity import GIB, of_size
 from tests.unit.engine.fixtures.test_baseline import aborting

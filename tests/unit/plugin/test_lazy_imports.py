@@ -26,6 +26,4 @@ def test_a_wrong_inventory_is_reported_before_the_engine_is_imported(call: str) 
     root = Path(__file__).parents[3]
     done = subprocess.run([sys.executable, "-c", script], cwd=root, capture_output=True, text=True, check=True)
     assert "The inventory is invalid" in done.stderr
-    assert not {"requorum.hosts.recovery", "requorum.hosts.facts", "requorum.hosts.procedures"} & set(
-        done.stdout.split()
-    )
+    assert not {"requorum.hosts", "requorum.run.base_run"} & set(done.stdout.split())

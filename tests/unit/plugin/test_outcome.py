@@ -24,8 +24,9 @@ from requorum.audit.journal.records import (
 )
 from requorum.common.problems import Problem
 from requorum.common.request import Request
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
 from requorum.plugin import controller
 from requorum.plugin.cluster import cluster_of
@@ -34,6 +35,8 @@ from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import StepContext, note, set_current_step
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from requorum.statefulset.cluster import StatefulSetCluster
 from tests.unit.builders import (
     data,
@@ -58,7 +61,7 @@ READY = "Every precondition that can be evaluated on a healthy cluster is met."
 
 def run(folder: Path, verdict: Verdict, *survey: HostFacts) -> Run:
     (folder / "journal.jsonl").touch()
-    found = Diagnosis(verdict, (), survivor=name(0), members=(name(0),))
+    found = HostDiagnosis(verdict, (), survivor=name(0), members=(name(0),))
     hosts = {host.name: host for host in survey}
     return Run("recovery", inventory(), folder, "run", "op@here", os.getpid(), (), hosts, diagnosis=found)
 
@@ -97,7 +100,7 @@ def test_members_are_not_counted_if_the_final_survey_failed(tmp_path: Path) -> N
 
 def test_a_member_outside_the_inventory_counts_as_missing(tmp_path: Path) -> None:
     """Otherwise one member out of three would be reported as "1 of 1"."""
-    final = Diagnosis(Verdict.DEGRADED, (), survivor=name(0), members=names(0), unknown_members=("m7",))
+    final = HostDiagnosis(Verdict.DEGRADED, (), survivor=name(0), members=names(0), unknown_members=("m7",))
     ended = outcome(run(tmp_path, Verdict.DEGRADED), final, stopped=False)
     assert (ended.healthy, ended.missing) == (names(0), (*names(1, 2), "m7"))
 
@@ -151,14 +154,14 @@ def test_an_empty_cluster_is_healthy_but_gets_a_warning(tmp_path: Path, mode: Mo
 def test_hosts_that_came_back_during_the_run_are_named(tmp_path: Path, back: tuple[int, ...], expected: str) -> None:
     current = run(tmp_path, Verdict.LOST)
     current.journal.add(ChangeEnded(STEP, name(0), "a", "touch /a", "done", ""))
-    final = Diagnosis(Verdict.UNFINISHED, (), survivor=name(0), members=names(0), joiners=names(*back))
+    final = HostDiagnosis(Verdict.UNFINISHED, (), survivor=name(0), members=names(0), joiners=names(*back))
     assert flatten(outcome(current, final, stopped=False).answer) == expected
 
 
 def test_a_stale_member_that_only_the_final_survey_reaches_fails_the_run(tmp_path: Path) -> None:
     current = run(tmp_path, Verdict.LOST)
     current.journal.add(ChangeEnded(STEP, name(0), "a", "touch /a", "done", ""))
-    final = Diagnosis(Verdict.UNFINISHED, (), survivor=name(0), members=names(0), stale_members=names(1, 2))
+    final = HostDiagnosis(Verdict.UNFINISHED, (), survivor=name(0), members=names(0), stale_members=names(1, 2))
     assert outcome(current, final, stopped=False).exit == 0
     final = replace(final, unfenced=names(2))
     ended = outcome(current, final, stopped=False)
@@ -185,7 +188,7 @@ def test_a_non_blocking_failure_is_reported_with_the_member_count(tmp_path: Path
     current.journal.add(StepEnded(STEP, name(0), "failed", "no answer"))
     if blocked:
         current.journal.add(StepEnded("test_other[b]", "b", "blocked", "test_step failed"))
-    final = Diagnosis(Verdict.HEALTHY, (), survivor=name(0), members=names(0, 1, 2))
+    final = HostDiagnosis(Verdict.HEALTHY, (), survivor=name(0), members=names(0, 1, 2))
     ended = outcome(current, final, stopped=False, status=1)
     assert (ended.result, ended.exit, flatten(ended.answer)) == ("failed", 1, expected)
 
@@ -275,7 +278,7 @@ def test_a_check_that_does_not_apply_is_not_called_incomplete(tmp_path: Path) ->
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_failed_check_prints_the_commands_of_a_refusal_once(tmp_path: Path, count: int) -> None:
     problems = [Problem("data-left-behind", name(n), "It is empty.", "Run:\n  cp old new") for n in range(count)]
-    diagnosis = Diagnosis(Verdict.UNPROVEN, ()).refused(problems)
+    diagnosis = HostDiagnosis(Verdict.UNPROVEN, ()).refused(problems)
     current = replace(run(tmp_path, Verdict.UNPROVEN), mode="checks", diagnosis=diagnosis)
     [problem] = check_verdict(diagnosis, Verdict.HEALTHY)
     failure = Failure("postcondition", "nothing changed", "control node", "healthy", (), (problem.remedy,), (problem,))
@@ -303,7 +306,7 @@ def test_a_cluster_that_does_not_serve_at_the_end_is_not_recovered(tmp_path: Pat
     """A member can fail between the last step and the final survey."""
     current = run(tmp_path, Verdict.LOST)
     current.journal.add(ChangeEnded(STEP, name(0), "a", "touch /a", "done", ""))
-    final = Diagnosis(verdict, ("No member has quorum.", "more"), survivor=name(0), members=names(0, 1, 2))
+    final = HostDiagnosis(verdict, ("No member has quorum.", "more"), survivor=name(0), members=names(0, 1, 2))
     ended = outcome(current, final, stopped=False)
     assert (ended.result, ended.exit, ended.healthy) == ("failed", 1, ())
     assert flatten(ended.answer) == (
@@ -357,8 +360,8 @@ def test_a_survivor_that_does_not_respond_is_not_healthy(tmp_path: Path) -> None
 def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wait_for_election: bool, verdict: Verdict
 ) -> None:
-    surveys = iter([Diagnosis(Verdict.RESTARTABLE, (), settling=True), Diagnosis(Verdict.UNFINISHED, (), down=True),
-                  Diagnosis(Verdict.HEALTHY, ())])  # fmt: skip
+    surveys = iter([HostDiagnosis(Verdict.RESTARTABLE, (), settling=True), HostDiagnosis(Verdict.UNFINISHED, (), down=True),
+                  HostDiagnosis(Verdict.HEALTHY, ())])  # fmt: skip
     monkeypatch.setattr(
         "requorum.hosts.cluster.Cluster",
         lambda run: SimpleNamespace(diagnose_again=lambda afresh: next(surveys)),
@@ -374,7 +377,7 @@ def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
 def test_ctrl_c_during_the_final_survey_interrupts_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An unreachable host makes that survey slow. The run must still write its last record."""
 
-    def pressed(afresh: object) -> Diagnosis:
+    def pressed(afresh: object) -> HostDiagnosis:
         raise KeyboardInterrupt
 
     monkeypatch.setattr("requorum.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=pressed))

@@ -7,11 +7,12 @@ import pytest
 
 from requorum.common.request import Request
 from requorum.etcd.snapshot import Snapshot
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import decision
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Remote
 from requorum.run.snapshots.source import SnapshotSource
+from requorum.run.verdict import Verdict
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable
 
 
@@ -58,7 +59,7 @@ class AlarmPlan:
 
 
 def test_a_plan_replaces_the_one_of_its_type_and_reaches_the_workers(run):
-    found = Diagnosis(Verdict.HEALTHY, ())
+    found = HostDiagnosis(Verdict.HEALTHY, ())
     assert (found.has_plan(AlarmPlan), found.plan(AlarmPlan)) == (False, AlarmPlan())
     run.adopt(found.with_plan(AlarmPlan(("a",))).with_plan(AlarmPlan(("b",))))
     assert pickle.loads(pickle.dumps(run)).diagnosis.plan(AlarmPlan).hosts == ("b",)

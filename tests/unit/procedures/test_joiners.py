@@ -10,9 +10,8 @@ import pytest
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.request import Request
 from requorum.hosts.diagnosis.preflight.hosts import check_host, foreign_ports
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.procedures import inspection
-from requorum.hosts.procedures.consequences import NOT_BINDING, membership_changes
+from requorum.hosts.procedures.consequences import membership_changes
 from requorum.hosts.procedures.registry import uncorrected
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
@@ -20,6 +19,8 @@ from requorum.hosts.survey.authentication import LoginCheck
 from requorum.plugin.outcome import outcome
 from requorum.remote import Remote
 from requorum.remote.probes.ports import Listener
+from requorum.run.description import NOT_BINDING
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     STOPPED,
     emptied,

@@ -7,15 +7,15 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.api.responses import Api
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import RepairWork
-from requorum.hosts.facts.state.api import Api
 from requorum.hosts.procedures import inspection
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.remote import Remote
+from requorum.run.diagnosis import RepairWork
+from requorum.run.verdict import Verdict
 from tests.unit.builders import data, emptied, healthy, inventory, names, recovery_marker, stopped, survey
 
 STARTING = replace(recovery_marker(0), forces=False, repairs=(RepairWork("start", names(2)),))

@@ -15,13 +15,13 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
 from requorum.remote.jump_queue import MAX_LOGINS
+from requorum.run.unknown import UnreachableHost
 from tests.hanging_up import hanging_up
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, keygen, public
 

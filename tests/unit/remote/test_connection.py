@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.endpoint import resolve
+from requorum.run.unknown import UnreachableHost
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, free_port, keygen
 
 Connect = Callable[[EtcdHost], Remote]

@@ -16,17 +16,18 @@ import pytest
 
 from requorum.audit.journal.records import Mode
 from requorum.common.decisions import Decisions
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures import inspection
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
-from requorum.hosts.survey.surveyor import Surveyor, as_unreachable
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory.decisions import with_decisions
 from requorum.remote import Remote, UnreachableError
 from requorum.remote.dialler import Dialler
 from requorum.remote.endpoint import resolve
 from requorum.remote.probes import ports
 from requorum.run.snapshots.source import SnapshotSource
+from requorum.run.unknown import UnreachableHost, as_unreachable
 from tests.unit.builders import healthy, inventory, leaderless, name, names, recovery_marker, stopped
 from tests.unit.remote.loopback_sshd import Sshd, becomes_true, free_port
 

@@ -10,9 +10,10 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended
+from requorum.hosts.changes.model import HostModel
 from requorum.remote import CommandEnded, DeadlineError, LocalRunner, Remote, Result
 from requorum.remote.testinfra import TestinfraHost, commands_go_to
-from requorum.run.executor import ChangeStoppedError, Executor, Model
+from requorum.run.executor import ChangeStoppedError, Executor
 
 
 @pytest.fixture(params=["remote", "local"])
@@ -26,7 +27,7 @@ def journal(tmp_path: Path) -> Journal:
     return Journal(tmp_path / "run" / "journal.jsonl")
 
 
-def executor_for(runner: Remote | LocalRunner, journal: Journal, model: Model | None = None) -> Executor:
+def executor_for(runner: Remote | LocalRunner, journal: Journal, model: HostModel | None = None) -> Executor:
     return Executor({runner.name: runner}, journal, "step", model=model, alive=lambda: True)
 
 
@@ -59,7 +60,7 @@ def test_a_command_in_an_action_is_a_change(
 def test_a_plan_lists_the_command_and_does_not_run_it(
     runner: Remote | LocalRunner, journal: Journal, reported: list[CommandEnded]
 ) -> None:
-    with commands_go_to(executor_for(runner, journal, Model({})).run_command):
+    with commands_go_to(executor_for(runner, journal, HostModel({})).run_command):
         result = TestinfraHost(runner).run("echo no; exit 1")
     assert (result.rc, result.stdout, reported) == (0, "", [])
     assert changes(journal) == [("planned", "echo no; exit 1")]
@@ -67,7 +68,7 @@ def test_a_plan_lists_the_command_and_does_not_run_it(
 
 def test_choosing_a_module_is_a_read_even_in_a_plan(remote: Remote, journal: Journal) -> None:
     host = TestinfraHost(remote)
-    with commands_go_to(executor_for(remote, journal, Model({})).run_command):
+    with commands_go_to(executor_for(remote, journal, HostModel({})).run_command):
         assert host.package.__name__ == "DebianPackage"
         assert host.system_info.arch
     assert not journal.path.exists()

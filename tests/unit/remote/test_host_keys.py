@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import ChangedHostKeyError, Remote, UnknownHostKeyError
 from requorum.remote.host_key import lookup
+from requorum.run.unknown import UnreachableHost
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, fingerprint, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts.diagnosis.unreachable import unreachable_host_problem
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote
 from requorum.remote.errors import NoSessionError
 from requorum.remote.session_pool import COMMANDS, CONNECTIONS
+from requorum.run.unknown import UnreachableHost
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true
 
 Connect = Callable[[EtcdHost], Remote]

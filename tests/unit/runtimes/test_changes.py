@@ -12,7 +12,6 @@ import pytest
 from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
-from requorum.hosts.changes import Change, ChangeFailedError
 from requorum.hosts.changes.backup import SaveSnapshot
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.service import StartEtcd, StopEtcd
@@ -31,6 +30,7 @@ from requorum.hosts.launchers.runtimes.static_pod.changes import (
     StartPod,
 )
 from requorum.hosts.operations.image_tools import remove_tools
+from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import conf, data, facts, machine, members, name, parse_sourced, unit
 from tests.unit.local_shell import LocalShell, Said, stand_in, variables_of
 from tests.unit.pods import POD, pod_unit

@@ -8,13 +8,13 @@ import pytest
 
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.data_dir import MoveAside
-from requorum.hosts.facts.host import MissingFactError
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.launchers.runtimes.data_only.changes import PlaceFence, StopLauncher, WriteFirstWal
 from requorum.hosts.launchers.runtimes.registry import runtime_for
 from requorum.hosts.operations import etcd, fence
 from requorum.hosts.operations.image_tools import remove_tools
 from requorum.remote import script
+from requorum.run.unknown import MissingFactError
 from tests.unit.builders import emptied, healthy, members
 from tests.unit.diagnosis.test_manual_edits import DOCKER, observed
 from tests.unit.local_shell import LocalShell

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts import operations
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.launchers.runtimes.engines import START_ALONE, DisableRestarts
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.etcd.units import LAYOUTS, parsed
 from tests.unit.local_shell import stand_in

@@ -7,11 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import Change
+from requorum.etcd.api.responses import Member
 from requorum.hosts.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
@@ -19,6 +18,7 @@ from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.launchers.runtimes.static_pod.probe import remove_probe
 from requorum.hosts.operations import etcd, fence
 from requorum.hosts.recovery.roles import Role
+from requorum.run.change import Change
 from tests.unit.builders import emptied, healthy, leaderless, name, recovery_marker, stopped
 from tests.unit.engine.test_probe_roles import run_on
 from tests.unit.kubeadm_manifest import HOME, MANIFEST, parsed, with_arguments

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config.manifest import with_force
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.changes.backup import SavePodLog
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.runtimes.static_pod.kubelet import POD_PROCESSES, ReturnManifest, RunPod, StopPod
+from requorum.run.change import ChangeFailedError
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, Said
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.facts.runtime import MANIFEST
 from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod, SaveManifest
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.pods import POD, pod_unit
 from tests.unit.runtimes.test_changes import HOST, Rooted, sha256

@@ -20,9 +20,9 @@ from requorum.hosts.diagnosis.health import boot_state_note, check_no_leftovers,
 from requorum.hosts.diagnosis.preflight.hosts import check_host
 from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
@@ -39,6 +39,8 @@ from requorum.hosts.launchers.runtimes.static_pod.changes import (
 from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.abort.rules import rollback_actions
+from requorum.run.unknown import MissingFactError
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,

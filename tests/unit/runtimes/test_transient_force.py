@@ -10,13 +10,13 @@ import pytest
 
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.unit_force import last_drop_in
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.files import AssembleFile
 from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, parsed, unit, variables
 from tests.unit.local_shell import LocalShell

@@ -12,7 +12,6 @@ from pkgutil import resolve_name
 from types import SimpleNamespace
 from typing import Any
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.marker import UNFORCE_REPAIR, Marker
 from requorum.hosts.facts.state import ending, service_log
@@ -23,6 +22,7 @@ from requorum.remote import Output, RemoteError, UnreachableError
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.result import Result
 from requorum.remote.testinfra import READ_TAG
+from requorum.run.verdict import Verdict
 from tests.unit.safeguards.launchers import LAUNCHERS, PID, Launcher, encode
 from tests.unit.safeguards.outcome import FakeCluster, Plan
 from tests.unit.safeguards.situation import NAMES, ROOM, VERSION, EtcdctlError, State, address_of, search

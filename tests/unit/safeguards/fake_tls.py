@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from requorum.common.request import Request
-from requorum.hosts.facts.pki.ca import public_pem
+from requorum.etcd.tls.pem import public_pem
 from requorum.hosts.launchers.facts.preamble import variable_of
 from requorum.statefulset.access.shell import load_script
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf

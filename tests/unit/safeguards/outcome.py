@@ -19,7 +19,6 @@ from requorum import inventory as inventories
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.inventory.decisions import with_decisions
 from requorum.offline.backups.landmarks import read_landmarks
 from requorum.offline.salvage.sources import Replay, Sources
@@ -30,6 +29,7 @@ from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
 from requorum.remote import RemoteError
 from requorum.run.base_run import BaseRun
+from requorum.run.verdict import Verdict
 from tests.unit.procedures.backup.test_catalog import saved
 from tests.unit.safeguards.situation import Situation
 

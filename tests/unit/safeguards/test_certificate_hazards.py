@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from requorum.hosts.facts.pki.ca import certificates_of
+from requorum.etcd.tls.pem import certificates_of
 from tests.unit.cluster_pki import ROOT
 from tests.unit.safeguards.expectations import Expectation, check_fails, check_passes, refuses
 from tests.unit.safeguards.fake_tls import Tls, TlsHosts, TlsK3s, TlsStatefulSet

@@ -10,7 +10,7 @@ import pytest
 from requorum.hosts.launchers.containers.pod_profile import PodProfile
 from requorum.hosts.launchers.runtimes.registry import RUNTIMES
 from requorum.inventory import InventoryError
-from requorum.plugin.cluster import IMPLEMENTATIONS
+from requorum.plugin.deployments import IMPLEMENTATIONS
 from tests.unit.safeguards.fake_hosts import FakeHosts
 from tests.unit.safeguards.fake_k3s import FakeK3s
 from tests.unit.safeguards.fake_statefulset import FakeStatefulSet

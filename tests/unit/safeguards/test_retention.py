@@ -15,9 +15,9 @@ import pytest
 from requorum.common.decisions import UNDECIDED
 from requorum.common.times import journal_time
 from requorum.hosts.procedures.backup import hosts
-from requorum.hosts.procedures.backup.procedure import take_backup
 from requorum.inventory import load
 from requorum.offline.backups.format import Manifest, SavedFile
+from requorum.run.backup.procedure import take_backup
 from requorum.statefulset import backup as statefulset_backup
 from tests.encrypted_backups import new_key
 from tests.unit.safeguards import fake_hosts, fake_statefulset

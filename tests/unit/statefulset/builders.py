@@ -6,8 +6,8 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
+from requorum.etcd.api.responses import Member, MemberList, Status
 from requorum.etcd.storage.backend import DbMember
-from requorum.hosts.facts.state.api import Member, MemberList, Status
 from requorum.inventory.statefulset import Target
 from requorum.remote.probes.disk import Room
 from requorum.statefulset.access.manifests import member_pod, own_pod

@@ -10,8 +10,8 @@ from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.remote.probes.disk import Room
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.patroni.elections import Elections, Prospect
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.survey import Replica, Survey

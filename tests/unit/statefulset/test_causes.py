@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.remote.probes.disk import Room
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.rules.diagnose import find_faults

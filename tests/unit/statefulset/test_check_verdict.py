@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes, find_faults

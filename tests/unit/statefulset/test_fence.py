@@ -9,7 +9,7 @@ from itertools import combinations
 import pytest
 
 from requorum.common.decisions import Decisions
-from requorum.hosts.changes import ChangeFailedError
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.session import Session

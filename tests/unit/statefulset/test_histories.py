@@ -8,7 +8,7 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.marker import Replacement
 from tests.unit.statefulset.builders import (
     EMPTY,

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
-from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.statefulset.data.learner_files import is_misadvertised, write_learner_files

@@ -13,8 +13,8 @@ import pytest
 from requorum.etcd.storage.auth_store import AuthStore, User
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.wal.log import Entry
-from requorum.hosts.facts.pki.ca import certificates_of
-from requorum.hosts.facts.state.login import ClientCertificate
+from requorum.etcd.tls.clients import ClientCertificate
+from requorum.etcd.tls.pem import certificates_of
 from requorum.inventory import EtcdAuth, InventoryError, load
 from requorum.remote import RemoteError
 from requorum.statefulset.access.credentials import choose_credentials

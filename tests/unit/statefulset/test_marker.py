@@ -9,8 +9,8 @@ import pytest
 
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.remote import RemoteError
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.marker import Rebuild, Replacement, Restored, parse_marker
 from requorum.statefulset.rules.abort import plan_rollback
 from requorum.statefulset.rules.diagnose import find_faults

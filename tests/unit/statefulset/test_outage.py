@@ -8,9 +8,9 @@ import pytest
 
 from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.space import SEGMENT
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.rebuild import check_no_greater_loss
 from requorum.statefulset.rules.work import Forecast, Work

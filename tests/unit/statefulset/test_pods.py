@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.session import MemberShell, Session

@@ -24,7 +24,7 @@ def test_every_missing_program_is_named(shell):
 
 
 def test_the_list_covers_the_scripts():
-    scripts = list(Path(bundle.__file__).parent.glob("statefulset/scripts/*.sh"))
+    scripts = list(Path(bundle.__file__).parents[1].glob("statefulset/scripts/*.sh"))
     assert scripts
     for script in scripts:
         used = COMMON_PROGRAMS.intersection(re.findall(r"[\w.-]+", load_script(script.name)))

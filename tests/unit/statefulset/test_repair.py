@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.facts.state.api import Member, MemberList
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.remote.probes.disk import Room
+from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.volume import Volume

@@ -14,10 +14,10 @@ import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.hosts.procedures.backup.procedure import NoBackupError
 from requorum.offline.backups.format import list_backups
 from requorum.remote import RemoteError
 from requorum.run.backup.lineage import find_predecessors
+from requorum.run.backup.procedure import NoBackupError
 from requorum.statefulset import backup
 from requorum.statefulset.access.pod_files import has_deleted_database, read_certificates, survey_certificates
 from requorum.statefulset.access.surveyor import Surveyor

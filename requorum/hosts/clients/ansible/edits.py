@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.membership import voters_of
 from requorum.hosts.clients.ansible.facts import AnsibleFile, Original
 from requorum.hosts.clients.ansible.groups import MalformedError, NotEditableError
@@ -16,10 +17,10 @@ from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.hosts.clients.ansible.inventory import Inventory as Ansible
 from requorum.hosts.diagnosis.lineage import host_of
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
+from requorum.run.verdict import Verdict
 
 _NAMES = ("openshift_public_hostname", "openshift_hostname", "etcd_hostname")
 _ADDRESSES = ("ansible_host", "ansible_ssh_host", "etcd_ip", "openshift_ip")
@@ -74,7 +75,7 @@ def _is_same_host(variables: Mapping[str, set[str]], name: str, ours: str, addre
     return ours.casefold() in matches or bool(addresses & {address, ours})
 
 
-def remaining_hosts(inventory: Inventory, survey: Survey, found: Diagnosis) -> set[str]:
+def remaining_hosts(inventory: Inventory, survey: Survey, found: HostDiagnosis) -> set[str]:
     """Return the hosts that are still members after the failed members have been removed."""
     if found.verdict in (Verdict.RESTORE, Verdict.RESTARTABLE):
         return set(found.members)
@@ -359,7 +360,7 @@ def disagreements(inventory: Inventory, file: AnsibleFile, members: Collection[s
     return lines + [f"{name} is in [{GROUP}] but not in etcd.hosts." for name in found.unknown]
 
 
-def add_pending_edits(inventory: Inventory, file: AnsibleFile, found: Diagnosis) -> Diagnosis:
+def add_pending_edits(inventory: Inventory, file: AnsibleFile, found: HostDiagnosis) -> HostDiagnosis:
     """Change a healthy verdict to unfinished if a member has yet to be restored to [etcd]."""
     back = [host for host in taken_out(inventory, file) if host in found.members]
     if found.verdict is not Verdict.HEALTHY or not back:

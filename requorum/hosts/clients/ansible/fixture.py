@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.clients.ansible import edits
 from requorum.hosts.clients.ansible.changes import (
@@ -21,9 +20,10 @@ from requorum.hosts.clients.ansible.groups import NotEditableError
 from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.hosts.diagnosis.preflight import certificates
 from requorum.hosts.recovery.fixtures.cluster import Cluster
-from requorum.hosts.recovery.roles import CONTROL_NODE
 from requorum.hosts.recovery.run import Run
 from requorum.remote import UnexpectedOutputError
+from requorum.run.change import Change
+from requorum.run.roles import CONTROL_NODE
 
 _WRONG_CA = (
     "openshift-ansible expects the CA (/etc/etcd/ca) on the first host of the group. "

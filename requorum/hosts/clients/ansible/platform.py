@@ -11,7 +11,7 @@ from requorum.hosts.clients.ansible.facts import AnsibleFile, read
 from requorum.hosts.clients.ansible.fixture import AnsibleGroup, surveyed_file
 from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.hosts.diagnosis.endpoints import host_addresses
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.recovery.run import Run
 
@@ -27,7 +27,7 @@ class AnsiblePlatform(Platform[Run]):
         file = read(run.inventory.ansible_inventory, run.folder.parent)
         return replace(file, known=host_addresses(run.inventory, run.survey))
 
-    def amend_diagnosis(self, run: Run, diagnosis: Diagnosis) -> Diagnosis:
+    def amend_diagnosis(self, run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
         file = surveyed_file(run)
         return edits.add_pending_edits(run.inventory, file, diagnosis) if file else diagnosis
 

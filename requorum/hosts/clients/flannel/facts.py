@@ -18,9 +18,9 @@ from requorum.hosts.clients.flannel import config as flanneld_conf
 from requorum.hosts.clients.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
-from requorum.hosts.facts.host import MissingFactError
 from requorum.hosts.facts.shell import is_begun
 from requorum.remote.recording import filtered, omitted
+from requorum.run.unknown import MissingFactError
 
 PROCESS = "flanneld"
 UNIT = "flanneld.service"

@@ -10,7 +10,6 @@ from typing import ClassVar
 
 from requorum.common import bundle
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.base import ClientFixture
 from requorum.hosts.clients.flannel import operations
 from requorum.hosts.clients.flannel.facts import (
@@ -25,10 +24,11 @@ from requorum.hosts.clients.flannel.facts import (
 )
 from requorum.hosts.diagnosis.endpoints import check_endpoints_known
 from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts, with_clients
-from requorum.hosts.facts.host import MissingFactError
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.roles import Role
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 _INSPECT = (
     "Check flanneld on that host:\n"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.clients.endpoint_list import (
     edit_config,
@@ -26,6 +25,7 @@ from requorum.hosts.clients.flannel.facts import (
 )
 from requorum.hosts.diagnosis.endpoints import HostAddresses
 from requorum.hosts.facts.client_host import AnyFacts
+from requorum.run.change import Change
 
 _PENDING_TEXT = "Requorum has edited /etc/sysconfig/flanneld, and restarts flanneld. See its report.\n"
 """Compared on hosts when a recovery resumes: do not reword it."""
@@ -76,7 +76,7 @@ def remove_original(facts: AnyFacts, *, whole: bool) -> list[Change]:
 def roll_back(facts: AnyFacts, *, restarts: bool) -> list[Change]:
     """Undo `set_endpoints`: restore the configuration, and restart flanneld if it may be running with the edited one.
 
-    `restarts` is `RollbackPlan.restarts`.
+    `restarts` is `HostRollbackPlan.restarts`.
     """
     flannel = Flannel.of(facts)
     if flannel is None:

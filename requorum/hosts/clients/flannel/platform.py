@@ -5,13 +5,13 @@ from __future__ import annotations
 import shlex
 from typing import ClassVar
 
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.flannel import operations
 from requorum.hosts.clients.flannel.facts import COMMAND, RESTART, SUBNET, Flannel, flannel_of, parse
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.recovery.run import Run
+from requorum.run.change import Change
 
 
 class FlannelPlatform(Platform[Run]):

@@ -19,9 +19,9 @@ from requorum.hosts.clients.kubernetes import manifest
 from requorum.hosts.clients.kubernetes.manifest import ApiManifest
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
-from requorum.hosts.facts.host import MissingFactError
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.remote.recording import filtered, omitted
+from requorum.run.unknown import MissingFactError
 
 API = "kube-apiserver"
 MANAGER = "kube-controller-manager"

@@ -12,8 +12,6 @@ from typing import ClassVar
 
 from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently, read_each
-from requorum.etcd.tls.clocks import check_clock
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.base import ClientFixture
 from requorum.hosts.clients.kubernetes import operations
 from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
@@ -26,6 +24,7 @@ from requorum.hosts.diagnosis.endpoints import (
     uses_own_member,
 )
 from requorum.hosts.diagnosis.preflight.certificates import REPAIR
+from requorum.hosts.diagnosis.preflight.clocks import check_clock
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
@@ -33,6 +32,7 @@ from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.hashes import page_bounds
+from requorum.run.change import Change
 
 RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
 

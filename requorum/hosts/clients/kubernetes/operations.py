@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.endpoint_list import SaveOriginal, text_with_endpoints
 from requorum.hosts.clients.kubernetes.changes import (
     EditServers,
@@ -17,7 +16,8 @@ from requorum.hosts.clients.kubernetes.facts import API, CONTROLLERS, control_pl
 from requorum.hosts.clients.kubernetes.manifest import ManifestError
 from requorum.hosts.diagnosis.endpoints import HostAddresses, follows_members
 from requorum.hosts.facts.client_host import AnyFacts
-from requorum.hosts.facts.host import MissingFactError
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 GRACE_SECONDS = 5
 """The time that a working API server gets to finish its requests."""

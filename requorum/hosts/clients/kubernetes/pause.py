@@ -8,12 +8,10 @@ The parked manifest is the only record of a pause. An undelete or an ordinary re
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
 
 from requorum.common.problems import Problem
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.etcd_client import HostClient
 from requorum.hosts.clients.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
 from requorum.hosts.clients.kubernetes.facts import (
@@ -27,6 +25,8 @@ from requorum.hosts.clients.kubernetes.facts import (
 from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 from requorum.hosts.clients.kubernetes.operations import GRACE_SECONDS
 from requorum.hosts.recovery.run import Run
+from requorum.run.change import Change
+from requorum.run.undelete.pause import Pause
 
 _LEADER_SECONDS = 90
 _RISK = (
@@ -37,49 +37,29 @@ _RISK = (
 _LIST_HOSTS = "list every kubeadm control plane host under `masters` in the inventory"
 
 
-@dataclass(frozen=True)
-class Pause:
-    """Where the controller manager is stopped for an undelete. Its changes are the same for a resumed run."""
+def stop_managers(pause: Pause) -> list[Change]:
+    """Return the changes that stop every controller manager. One that is left would become the leader."""
+    return [StopComponents(host, (MANAGER,), GRACE_SECONDS) for host in pause.hosts]
 
-    hosts: tuple[str, ...] = ()
-    is_pending: bool = False
-    """An earlier run has left a controller manager stopped."""
-    risk: str = ""
-    """Why a garbage collector may be running all the same, and what to do about it."""
 
-    @property
-    def is_complete(self) -> bool:
-        """No controller manager is known to run during the writes."""
-        return bool(self.hosts) and not self.risk
+def restore_manifests(pause: Pause) -> list[Change]:
+    return [RestoreManifests(host, (MANAGER,)) for host in pause.hosts]
 
-    @property
-    def consequence(self) -> str:
-        return (
-            f"{', '.join(self.hosts)}: The controller manager will be stopped during the writes, so that its garbage "
-            "collector forgets the deletion. That restarts the kubelet. etcd, the API and all other pods keep running. "
-            "If this run is interrupted, repeat the command to start the controller manager again."
-        )
 
-    def stop(self) -> list[Change]:
-        """Return the changes that stop every controller manager. One that is left would become the leader."""
-        return [StopComponents(host, (MANAGER,), GRACE_SECONDS) for host in self.hosts]
+def start_managers(pause: Pause, run: Run) -> list[Change]:
+    """Return the changes that start them, and spare them the wait for the old leader's lease."""
+    changes = [*restore_manifests(pause), *(StartComponents(host, (MANAGER,)) for host in pause.hosts)]
+    for host in pause.hosts:
+        if not (state := control_plane_of(run.all_reached[host])).missing:
+            changes.append(ReleaseLeases(host, (MANAGER,), state.config.address, state.config.port))
+    return changes
 
-    def restore_manifests(self) -> list[Change]:
-        return [RestoreManifests(host, (MANAGER,)) for host in self.hosts]
 
-    def start(self, run: Run) -> list[Change]:
-        """Return the changes that start them, and spare them the wait for the old leader's lease."""
-        changes = [*self.restore_manifests(), *(StartComponents(host, (MANAGER,)) for host in self.hosts)]
-        for host in self.hosts:
-            if not (state := control_plane_of(run.all_reached[host])).missing:
-                changes.append(ReleaseLeases(host, (MANAGER,), state.config.address, state.config.port))
-        return changes
-
-    def wait_for_leader(self, run: Run) -> list[Problem] | None:
-        """Return a problem unless a controller manager leads again in time; None if no API server can be asked."""
-        usable = [host for host in self.hosts if API in control_plane_of(run.all_reached[host]).running]
-        verifier = ControlPlane(run).verifier(usable)
-        return verifier.repeat(partial(verifier.check_leaders, (MANAGER,)), _LEADER_SECONDS) if verifier.hosts else None
+def wait_for_leader(pause: Pause, run: Run) -> list[Problem] | None:
+    """Return a problem unless a controller manager leads again in time; None if no API server can be asked."""
+    usable = [host for host in pause.hosts if API in control_plane_of(run.all_reached[host]).running]
+    verifier = ControlPlane(run).verifier(usable)
+    return verifier.repeat(partial(verifier.check_leaders, (MANAGER,)), _LEADER_SECONDS) if verifier.hosts else None
 
 
 def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.facts.host import HostFacts
@@ -14,6 +13,7 @@ from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, UnexpectedOutputError
+from requorum.run.change import Change
 from requorum.run.verdict import Verdict
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from posixpath import dirname
 from typing import ClassVar, Literal
 
 from requorum.common.parsing import utf8
-from requorum.hosts.changes.base import Change
+from requorum.etcd.tls.certificates import matches_name
 from requorum.hosts.clients.certificates import describe_expired, names_of
 from requorum.hosts.clients.openshift import config as master_config
 from requorum.hosts.clients.openshift.config import KUBECONFIG as KUBECONFIG
@@ -18,12 +18,13 @@ from requorum.hosts.clients.openshift.config import MasterConfig
 from requorum.hosts.clients.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
-from requorum.hosts.facts.host import HostFacts, MissingFactError
-from requorum.hosts.facts.pki.certificates import matches_name
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import is_begun
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.runtime import PODS
 from requorum.remote.recording import filtered, omitted
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 Component = Literal["api", "controllers"]
 COMPONENTS: tuple[Component, ...] = ("api", "controllers")

@@ -11,20 +11,21 @@ from requorum.common import bundle
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
 from requorum.etcd.storage.expected_state import parse_keys
-from requorum.hosts.changes import Change
+from requorum.etcd.tls.certificates import RENEWAL
 from requorum.hosts.clients.base import ClientFixture
 from requorum.hosts.clients.openshift import addons, api, operations
 from requorum.hosts.clients.openshift.facts import COMPONENTS, ENVIRONMENT, Component, Master, master_of, uses_oc
 from requorum.hosts.clients.openshift.snapshot import FALLBACK
 from requorum.hosts.diagnosis.endpoints import check_endpoints_known
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.bump import has_bumped_data
 from requorum.hosts.facts.client_host import AnyFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.pki.certificates import RENEWAL
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.remote import RemoteError
+from requorum.run.change import Change
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 _INSPECT = (
     "Check the API server and the controllers on that master. If they are static pods:\n"

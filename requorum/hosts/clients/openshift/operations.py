@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.hosts.changes.base import Change, ChangeSequence
+from requorum.hosts.changes.base import ChangeSequence
 from requorum.hosts.clients.endpoint_list import (
     SaveOriginal,
     edit_config,
@@ -18,7 +18,8 @@ from requorum.hosts.clients.openshift.config import MasterConfigError
 from requorum.hosts.clients.openshift.facts import COMPONENTS, Component, Master, master_of
 from requorum.hosts.diagnosis.endpoints import HostAddresses
 from requorum.hosts.facts.client_host import AnyFacts
-from requorum.hosts.facts.host import MissingFactError
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 _PENDING_TEXT = "Requorum has edited master-config.yaml, and restarts this component. See its report.\n"
 """Compared on hosts when a recovery resumes: do not reword it."""
@@ -64,7 +65,7 @@ def remove_original(facts: AnyFacts, *, whole: bool) -> list[Change]:
 def roll_back(facts: AnyFacts, *, restarts: bool) -> list[Change]:
     """Undo `set_endpoints`: restore master-config.yaml, and restart what may be running with the edited file.
 
-    `restarts` is `RollbackPlan.restarts`. The files on the host cannot show whether a restart is safe: an interrupted abort
+    `restarts` is `HostRollbackPlan.restarts`. The files on the host cannot show whether a restart is safe: an interrupted abort
     has removed some of them, and an earlier recovery that ended without all hosts has left its own.
     """
     master = Master.of(facts)

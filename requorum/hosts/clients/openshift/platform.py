@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, ClassVar
 
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.openshift.facts import (
     AGAIN,
     COMMAND,
@@ -18,7 +17,6 @@ from requorum.hosts.clients.openshift.facts import (
     uses_oc,
 )
 from requorum.hosts.diagnosis.endpoints import disagreements, host_addresses, hosts_of
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.launchers.facts.discovery_errors import NEEDS_ROOT
@@ -27,6 +25,8 @@ from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.surveyor import TIMEOUT_EXITS
 from requorum.remote import Output, UnexpectedOutputError
+from requorum.run.change import Change
+from requorum.run.verdict import Verdict
 
 if TYPE_CHECKING:
     from requorum.hosts.clients.openshift.fixture import Masters

@@ -1,1 +1,1 @@
-"""Patroni: its keys in etcd, and the election of its leader after a recovery."""
+"""Read and remove Patroni's keys on hosts. `run.patroni` has the rules."""

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from requorum.common import bundle
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.bump import Reason
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir
@@ -18,13 +19,12 @@ from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.etcd.storage.replayed import PendingWrites
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.removal import committed_records, removal_requests
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.wal import Append, VerifyOnCopy
 from requorum.hosts.clients.patroni.changes import RemoveKeys
 from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
+from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage, staging_directory
 from requorum.hosts.operations.etcd import aside_directory
@@ -35,16 +35,18 @@ from requorum.hosts.survey.describe import has_restore_started
 from requorum.hosts.survey.member_data import SEGMENTS, compute_expected_state, fetched_store
 from requorum.offline.backups.snapshot_file import read_local
 from requorum.remote import Remote, UnexpectedOutputError, harmless
+from requorum.run.change import Change
 from requorum.run.patroni.elections import Elections, wait_for_cycle
 from requorum.run.patroni.facts import NodeState, parse_states, search_command, states_command
 from requorum.run.patroni.rules import cannot_remove, make_plan
+from requorum.run.verdict import Verdict
 
 STEPS_FILE = "test_patroni.py"
 TERM_MARGIN = 1_000_000
 """How far a forced start raises the Raft term. Patroni rejects a lower term than it has seen under the same cluster ID."""
 
 
-def add_patroni(run: Run) -> Diagnosis:
+def add_patroni(run: Run) -> HostDiagnosis:
     """Return the run's diagnosis with the clusters whose keys are removed, or as a refusal. Raises RemoteError."""
     clusters, problems = _find_outdated(run)
     return run.current_diagnosis.with_plan(make_plan(clusters, run.inventory.decisions)).refused(problems)

@@ -16,13 +16,13 @@ from requorum.common.consent import Consent, LossKind, flags_for
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import plural
+from requorum.common.wording import as_sentence, lines, rerun_with
 from requorum.etcd.storage.keyless import USERS, find_lacking, lacks_users
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.wal.fork import Fork, Writes
 from requorum.hosts.diagnosis.assessment.means import Compare
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, revision_of
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
-from requorum.hosts.diagnosis.wording import as_sentence, lines, rerun_with
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.run.choices import describe_choice, describe_keyless, describe_writes

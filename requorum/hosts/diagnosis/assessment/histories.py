@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of
@@ -33,7 +34,7 @@ from requorum.hosts.diagnosis.lineage import (
     own_id,
     removals,
 )
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.restores import find_superseded
 from requorum.hosts.facts.host import HostFacts
 

@@ -4,7 +4,7 @@ Invariant: data that could not be read is replaced without a decision only if th
 committed write. `excess` has compared what can be read of it. The WAL of a faulty member still counts when the survivor
 is chosen.
 
-This follows `selection` and `versions`. `hosts.diagnosis.assessment.survivor` never chooses a member that is found faulty here.
+This follows `selection` and `versions`. `assessment.survivor` never chooses a member that is found faulty here.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from requorum.common.consent import LossKind
+from requorum.common.wording import as_sentence
+from requorum.etcd.api.responses import Api
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.hosts.diagnosis.assessment.histories import has_history, identity, is_damaged, voter_ids
@@ -23,9 +25,7 @@ from requorum.hosts.diagnosis.assessment.selection import Selection, select_hist
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
 from requorum.hosts.diagnosis.lineage import first_difference, own_id
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
-from requorum.hosts.diagnosis.wording import as_sentence
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Api
 from requorum.hosts.facts.state.v2_api import NOT_QUERIED
 from requorum.inventory import Inventory
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from requorum.common.wording import lines
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.hosts.diagnosis.assessment.histories import History
@@ -20,7 +21,7 @@ from requorum.hosts.diagnosis.assessment.selection import Selection
 from requorum.hosts.diagnosis.bump import can_bump
 from requorum.hosts.diagnosis.keep_stopped import stays_stopped
 from requorum.hosts.diagnosis.lineage import first_difference, is_half_forced
-from requorum.hosts.diagnosis.wording import lines, names_of
+from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 

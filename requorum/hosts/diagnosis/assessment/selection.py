@@ -3,7 +3,7 @@
 Invariant: a history is discarded only if the kept one is known to contain all of its writes, or if the operator has named
 the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a copy or a bootstrap.
 
-This follows the grouping in `histories`. It chooses a group of hosts, within which `hosts.diagnosis.assessment.survivor` may later choose one.
+This follows the grouping in `histories`. It chooses a group of hosts, within which `assessment.survivor` may later choose one.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import command, lines, rerun_with
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
 from requorum.hosts.diagnosis.assessment.excess import has_more_writes, stored_index
@@ -32,8 +34,8 @@ from requorum.hosts.diagnosis.assessment.histories import (
 from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE, Compare, Means, Shortfall, recorded_details
 from requorum.hosts.diagnosis.assessment.origins import find_owner, forced_changes, is_restored, revision_of
 from requorum.hosts.diagnosis.lineage import own_id
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.hosts.diagnosis.wording import acceptance, command, lines, names_of, rerun_with
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm
+from requorum.hosts.diagnosis.wording import acceptance, names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.run.choices import describe_choice

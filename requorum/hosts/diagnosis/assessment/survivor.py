@@ -25,12 +25,13 @@ from datetime import datetime, timezone
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import Routine, lines, rerun_with
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.hosts.diagnosis.lineage import is_half_forced, last_committed
-from requorum.hosts.diagnosis.wording import Routine, acceptance, lines, rerun_with, selection
+from requorum.hosts.diagnosis.wording import acceptance, selection
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.run.loss import Loss, Unread
 

@@ -14,12 +14,12 @@ from dataclasses import dataclass, field, replace
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import lines, rerun_with
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.means import REPLACE, recorded_details
 from requorum.hosts.diagnosis.assessment.origins import revision_of
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT
 from requorum.hosts.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.hosts.diagnosis.wording import lines, rerun_with
 from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.inventory import Inventory
 

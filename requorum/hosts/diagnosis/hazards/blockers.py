@@ -10,6 +10,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.parsing.secrets import redact_value
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import ETCD_GUIDE, Evidence, Problem
+from requorum.common.wording import RERUN, command, lines, rerun_with, set_lost
 from requorum.etcd.config.values import split_urls
 from requorum.etcd.versions import release_of
 from requorum.hosts.diagnosis.assessment.survivor import candidates
@@ -26,12 +27,13 @@ from requorum.hosts.diagnosis.unreachable import (
     unreachable_member_problem,
     with_login_advice,
 )
-from requorum.hosts.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
+from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.client_host import AnyFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.v2_api import MANUAL_V2_ADVICE
 from requorum.hosts.facts.without_member import describe_absence
 from requorum.inventory import Inventory, match_host_name
+from requorum.run.unknown import UnreachableHost
 
 _ACCESS_SETTINGS = (
     "advertise-client-urls", "listen-client-urls", "cert-file", "trusted-ca-file", "peer-cert-file", "client-cert-auth",

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import RERUN, command, lines, rerun_with
 from requorum.hosts.diagnosis.hazards.other_process import member_processes
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
-from requorum.hosts.diagnosis.wording import RERUN, command, lines, rerun_with
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
 

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import lines
 from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.hosts.diagnosis.wording import lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 

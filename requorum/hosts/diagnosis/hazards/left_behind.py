@@ -10,6 +10,7 @@ from shlex import quote
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.assessment.origins import revision_of
 from requorum.hosts.diagnosis.hazards.misplaced_data import (
     OTHER_VOLUME,
@@ -17,7 +18,7 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import (
     is_empty_host,
     is_own_copy,
 )
-from requorum.hosts.diagnosis.wording import command, lines, names_of
+from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX

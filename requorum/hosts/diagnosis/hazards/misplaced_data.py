@@ -10,6 +10,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.text import plural
+from requorum.common.wording import lines, rerun_with, set_lost
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended
 from requorum.hosts.diagnosis.unreachable import (
@@ -19,11 +20,12 @@ from requorum.hosts.diagnosis.unreachable import (
     reached_hosts,
     unreachable_host_problem,
 )
-from requorum.hosts.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.wording import salvage_command
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import SECONDS, NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
 
 OTHER_VOLUME = (
     "A container gets a new volume if its project or volume is renamed, or if its volume has no name. "

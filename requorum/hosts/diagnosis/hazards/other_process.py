@@ -8,7 +8,7 @@ from __future__ import annotations
 from posixpath import basename
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.common.wording import command, lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
 

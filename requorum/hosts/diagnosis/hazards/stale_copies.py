@@ -8,7 +8,8 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.assessment.histories import are_contradictory
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
+from requorum.run.unknown import UnreachableHost
 
 
 def drop_stale_copies(survey: Survey, newest: Candidate) -> tuple[Survey, list[str]]:

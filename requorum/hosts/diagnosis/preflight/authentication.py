@@ -6,15 +6,15 @@ from collections.abc import Callable
 
 from requorum.common import bundle
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.etcd.config.values import is_true
 from requorum.etcd.storage.auth_store import AuthStore
-from requorum.etcd.tls.clocks import check_clock
+from requorum.etcd.tls.certificates import trusted_by
+from requorum.etcd.tls.clients import ClientCertificate
+from requorum.etcd.tls.pem import is_valid, public_pem
 from requorum.etcd.versions import capabilities
-from requorum.hosts.diagnosis.wording import command, lines
+from requorum.hosts.diagnosis.preflight.clocks import check_clock
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.ca import is_valid, public_pem
-from requorum.hosts.facts.pki.certificates import trusted_by
-from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
 
 _PASSWORD_LINE = command("auth: {user: root, password_env: ETCD_ROOT_PASSWORD}")

@@ -11,16 +11,18 @@ import re
 from shlex import quote
 
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
+from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.etcd.config.values import UNLIMITED_QUOTA, parse_quota
 from requorum.hosts.diagnosis.manual_edits import describe_edit
-from requorum.hosts.diagnosis.preflight.space import SEGMENT, Use, check_space
-from requorum.hosts.diagnosis.wording import etcdctl, lines
+from requorum.hosts.diagnosis.preflight.space import Use, check_space
+from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.bump import bump_stage
 from requorum.hosts.facts.host import HostFacts
+from requorum.remote.probes.space import SEGMENT
 
-NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
 QUOTA = "quota-backend-bytes"
 HEADROOM = 64 << 20
 """The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
@@ -31,11 +33,6 @@ LARGE_BYTES = 100_000_000
 LOAD_BYTES_PER_SECOND = 5_000_000
 """The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
 _LARGEST_ADVISED_QUOTA = 8 << 30
-_ROOM = 256 << 20
-"""With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
-_LARGEST_REQUEST = 3 << 19
-"""The default of `max-request-bytes`."""
-_SMALLEST_SUGGESTION = 64 << 20
 _QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?([+-]?\d\w*)")
 
 
@@ -262,18 +259,3 @@ def is_out_of_space(facts: HostFacts) -> bool:
     """Return whether a member has the NOSPACE alarm, or will raise it at the next write."""
     quota = running_quota(facts) if facts.api.is_healthy else configured_quota(facts)
     return has_alarm(facts, NOSPACE) or (quota is not None and database_bytes(facts) >= quota)
-
-
-def has_room(size: int, quota: int) -> bool:
-    """Return whether a database of this size leaves enough of its quota for new writes."""
-    return size <= quota - min(_ROOM, quota // 4)
-
-
-def can_keep_history(size: int, quota: int) -> bool:
-    """Return whether NOSPACE only has to be disarmed. Under a tiny quota, one large write raises it well below that."""
-    return has_room(size + _LARGEST_REQUEST, quota)
-
-
-def suggest_quota(size: int) -> int:
-    """Return the next power of two that leaves room for half as much data again."""
-    return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())

@@ -16,10 +16,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from requorum.common.parsing.urls import THIS_MACHINE
+from requorum.etcd.tls.certificates import PAIRS, has_issued, is_address, names_in
 from requorum.etcd.tls.chains import Trust, as_pem, is_root, is_same_authority
 from requorum.hosts.diagnosis.preflight.certificate_files import chain_in_file, kinds_sharing_files, missing_names
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.certificates import PAIRS, has_issued, is_address, names_in
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 
 DEFAULT_KEY = "rsa:2048"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from requorum.common.problems import Problem
+from requorum.etcd.tls.certificates import renewal_advice, replacement_advice, validity_problem
 from requorum.etcd.tls.chains import end_of
-from requorum.etcd.tls.clocks import Clock
+from requorum.etcd.tls.pem import certificates_of, is_valid
+from requorum.hosts.diagnosis.preflight.clocks import clock_of
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.ca import certificates_of, is_valid
-from requorum.hosts.facts.pki.certificates import renewal_advice, replacement_advice, validity_problem
 from requorum.hosts.facts.pki.kubeadm_pki import API_SERVER
 
 _RENEW_WITH_KUBEADM = (
@@ -28,7 +28,7 @@ def check_expiry(host: HostFacts, days: float) -> list[Problem]:
             *_check_control_plane(host, days, now),
         ]
 
-    return Clock.of(host).judge_both_ways(find_problems)
+    return clock_of(host).judge_both_ways(find_problems)
 
 
 def find_not_renewed(host: HostFacts, days: float) -> list[Problem]:

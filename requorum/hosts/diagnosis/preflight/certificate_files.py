@@ -7,10 +7,10 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
+from requorum.etcd.tls.certificates import PAIRS, matches_name, names_in, trusted_by
 from requorum.etcd.tls.chains import Trust
+from requorum.etcd.tls.pem import certificates_of
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.ca import certificates_of
-from requorum.hosts.facts.pki.certificates import PAIRS, matches_name, names_in, trusted_by
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from cryptography import x509
 
 from requorum.common.problems import Problem
+from requorum.etcd.tls.certificates import OUTGOING, PAIRS
 from requorum.hosts.diagnosis.preflight.certificate_contents import (
     ATTRIBUTES,
     DEFAULT_KEY,
@@ -26,7 +27,6 @@ from requorum.hosts.diagnosis.preflight.certificate_files import (
     written_files,
 )
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.pki.certificates import OUTGOING, PAIRS
 
 _SAFE_ENTRY = re.compile(r"[A-Za-z0-9.:*_/@%+~=-]+")
 """What openssl's configuration takes literally in a list of names."""

@@ -15,8 +15,18 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from requorum.common.problems import Problem
+from requorum.etcd.tls.certificates import (
+    PAIRS,
+    CertificateFile,
+    has_issued,
+    matches_name,
+    names_in,
+    trust_mismatch,
+    trusted_by,
+)
 from requorum.etcd.tls.chains import Trust, as_pem, end_of, is_same_authority
-from requorum.etcd.tls.clocks import TOLERANCE_SECONDS, check_clock, clock_advice
+from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS, TOLERANCE_SECONDS
+from requorum.etcd.tls.pem import certificates_of, is_valid, public_pem
 from requorum.hosts.diagnosis.preflight.certificate_contents import (
     Content,
     add_chain,
@@ -35,19 +45,10 @@ from requorum.hosts.diagnosis.preflight.certificate_files import (
     trust_of,
 )
 from requorum.hosts.diagnosis.preflight.certificate_guards import check_replaceable
-from requorum.hosts.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
+from requorum.hosts.diagnosis.preflight.clocks import check_clock, clock_advice
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import ca
-from requorum.hosts.facts.pki.ca import CaKey, certificates_of, is_valid, public_pem
-from requorum.hosts.facts.pki.certificates import (
-    PAIRS,
-    CertificateFile,
-    has_issued,
-    matches_name,
-    names_in,
-    trust_mismatch,
-    trusted_by,
-)
+from requorum.hosts.facts.pki.ca import CaKey
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 from requorum.inventory import Inventory
 

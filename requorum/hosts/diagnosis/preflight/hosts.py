@@ -8,40 +8,40 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from requorum.common.parsing.backup_names import BACKUP_STEM
 from requorum.common.problems import ETCD_GUIDE, Problem
+from requorum.common.wording import as_sentence, command, lines
+from requorum.etcd.api.responses import Member
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.values import PEER_URLS, is_true
-from requorum.etcd.tls.clocks import clock_advice
+from requorum.etcd.tls.certificates import trust_mismatch
+from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.hosts.diagnosis.bump import can_bump
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
+from requorum.hosts.diagnosis.preflight.clocks import clock_advice
 from requorum.hosts.diagnosis.preflight.requirements import (
     check_etcdutl,
     check_programs,
     check_sandbox,
     check_user_access,
 )
-from requorum.hosts.diagnosis.preflight.space import Place, check_room, check_space, working_space
+from requorum.hosts.diagnosis.preflight.space import check_space, working_space
 from requorum.hosts.diagnosis.preflight.start_failures import (
     check_not_masked,
     check_ownership,
     port_conflicts,
     start_obstacles,
 )
-from requorum.hosts.diagnosis.wording import as_sentence, command, lines, read_only_advice
+from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.bump import has_bump_copy
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG, Process
-from requorum.hosts.facts.machine.system import BACKUP_STEM
-from requorum.hosts.facts.pki.certificates import trust_mismatch
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.launchers.facts.observed import launcher_of
-
-MAX_CLOCK_SKEW_SECONDS = 5.0
-"""The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""
+from requorum.remote.probes.space import Place, check_room
 
 SANDBOX_BYTES = 128 << 20
 """The bytes that a sandbox etcd preallocates in addition to its data: a new WAL segment and the next one."""

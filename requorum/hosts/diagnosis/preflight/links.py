@@ -9,13 +9,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
+from requorum.etcd.tls.certificates import trust_mismatch
 from requorum.hosts.diagnosis.preflight.running import check_files_loaded
 from requorum.hosts.diagnosis.preflight.start_failures import check_certificates, check_peer_urls
-from requorum.hosts.diagnosis.wording import lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import State
 from requorum.hosts.facts.network.peers import Link, Outcome, format_table
-from requorum.hosts.facts.pki.certificates import trust_mismatch
 
 
 def check_links(names: Collection[str], hosts: Sequence[HostFacts]) -> list[Problem]:

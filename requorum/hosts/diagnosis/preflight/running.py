@@ -15,9 +15,10 @@ from requorum.common import invocation
 from requorum.common.parsing.secrets import HARMLESS_SETTINGS
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
+from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.ending import definition_of
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
-from requorum.hosts.diagnosis.wording import command, lines, names_of
+from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.running import RESERVED_FILES, FailedUrl, RunningEtcd
 from requorum.hosts.facts.network.peers import Outcome

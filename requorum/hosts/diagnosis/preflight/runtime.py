@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Member
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member
 
 
 def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Problem]:

@@ -6,17 +6,17 @@ from collections.abc import Iterable, Sequence
 
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
-from requorum.etcd.tls.clocks import Clock
+from requorum.etcd.tls.certificates import is_address
 from requorum.etcd.versions import release_of, shown
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
+from requorum.hosts.diagnosis.preflight.clocks import clock_of
 from requorum.hosts.diagnosis.preflight.space import check_not_full
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import listens_at
-from requorum.hosts.facts.pki.certificates import is_address
-from requorum.hosts.facts.state.api import Member
 
 GONE = "its data is gone"
 _ACCEPTS_NEWER = "next-cluster-version-compatible"
@@ -122,7 +122,7 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 def check_certificates(facts: HostFacts) -> list[Problem]:
     """Return the problems of a host's certificates. If a wrong clock may be why some are not valid, name it instead."""
     moved = facts.move.certificates if facts.move else ()
-    return Clock.of(facts).judge(lambda now: facts.certificates.problems(facts.conf, now, but=moved, host=facts.name))
+    return clock_of(facts).judge(lambda now: facts.certificates.problems(facts.conf, now, but=moved, host=facts.name))
 
 
 def down_reasons(facts: HostFacts) -> list[Problem]:

@@ -12,17 +12,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.etcd.config.editable import checksums
 from requorum.hosts.diagnosis.ending import causes_of, describe_ending, remedy_for
 from requorum.hosts.diagnosis.preflight.links import check_links
 from requorum.hosts.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum, quote_errors, unknown_cause_problem
 from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
-from requorum.hosts.diagnosis.wording import lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import State
 from requorum.hosts.facts.machine.running import RESERVED_FILES
-from requorum.hosts.facts.marker import RepairWork
+from requorum.run.diagnosis import RepairWork
 
 START = "start"
 """The name of the repair in markers."""

@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import as_sentence, lines, set_lost
+from requorum.etcd.api.responses import MemberList
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.hazards.blockers import forced_data_unavailable
@@ -15,13 +17,13 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import describe_unused_copi
 from requorum.hosts.diagnosis.lineage import is_half_forced, removals
 from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.hosts.diagnosis.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
-from requorum.hosts.diagnosis.wording import as_sentence, lines, names_of, set_lost
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.wording import names_of
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
-from requorum.hosts.facts.state.api import MemberList
 from requorum.hosts.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
 from requorum.run.loss import NO_LOSS, SINCE_FORCED, Loss
+from requorum.run.unknown import UnreachableHost
 
 
 @dataclass(frozen=True)

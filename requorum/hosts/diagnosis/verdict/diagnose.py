@@ -13,7 +13,7 @@ The survivor is chosen in three steps. Each keeps the most data, unless `consent
    the others lack, the operator must choose between a salvage and their loss.
 3. If the other voters serve, or are a majority that can be started, all of them keep their data. The survivor is then only
    the host through which the cluster is managed: that of an unfinished recovery, the leader, or the first to be started.
-   Otherwise `hosts.diagnosis.assessment.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
+   Otherwise `assessment.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
    from it. If the newest data cannot be forced, it asks for a salvage.
 
 The diagnosis does no I/O, except through `Means.compare`.
@@ -39,7 +39,7 @@ from requorum.hosts.diagnosis.restores import find_resumable
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, rules, with_quorum, without_quorum
 from requorum.hosts.diagnosis.verdict.members import Hosts, Surveyed, classify
-from requorum.hosts.diagnosis.verdict.result import Diagnosis as Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis as HostDiagnosis
 from requorum.hosts.diagnosis.verdict.result import in_order, roles_alone, unproven
 from requorum.hosts.diagnosis.verdict.rules import first_objection
 from requorum.inventory import Inventory
@@ -47,7 +47,7 @@ from requorum.run.loss import SINCE_FORCED, Loss
 from requorum.run.verdict import Verdict as Verdict
 
 
-def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -> Diagnosis:
+def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -> HostDiagnosis:
     """Return the diagnosis of a cluster, given what was read from each etcd host."""
     surveyed = Surveyed(inventory, _note_means(survey, means), means)
     if early := _find_interrupted_work(surveyed) or _check_survey(surveyed):
@@ -75,7 +75,7 @@ def _note_means(survey: Survey, means: Means) -> Survey:
     return found
 
 
-def _find_interrupted_work(surveyed: Surveyed) -> Diagnosis | None:
+def _find_interrupted_work(surveyed: Surveyed) -> HostDiagnosis | None:
     """Return the diagnosis of a restore or a swap of data that has to be finished before the data can be judged."""
     restore = find_resumable(surveyed.reached)
     if restore and not (restore.is_serving or restore.needs_recovery):
@@ -92,7 +92,7 @@ def _find_interrupted_work(surveyed: Surveyed) -> Diagnosis | None:
     return replace(diagnosis, assessments=tuple(discarded)).refused(problems)
 
 
-def _check_survey(surveyed: Surveyed) -> Diagnosis | None:
+def _check_survey(surveyed: Surveyed) -> HostDiagnosis | None:
     """Return a refusal if the survey may not show the members' data as it is."""
     problems = first_objection(rules.BEFORE_ASSESSMENT, surveyed)
     if not problems:
@@ -104,12 +104,12 @@ def _check_survey(surveyed: Surveyed) -> Diagnosis | None:
     return unproven((), problems)
 
 
-def _ask_for_history(selection: Selection) -> Diagnosis:
+def _ask_for_history(selection: Selection) -> HostDiagnosis:
     refusal = unproven(selection.describe(), selection.problems)
     return replace(refusal, assessments=tuple(assess_discarded(selection)))
 
 
-def _judge(hosts: Hosts) -> Diagnosis:
+def _judge(hosts: Hosts) -> HostDiagnosis:
     """Return the mildest plan that can work for the kept history, or the refusal of the first rule that objects."""
     assessed = tuple(hosts.assessments.values())
     unreplaced = tuple(assessment for assessment in assessed if assessment.standing is not Standing.FAULTY)
@@ -128,7 +128,7 @@ def _judge(hosts: Hosts) -> Diagnosis:
     return _add_earlier_recoveries(diagnosis.refused(obstacles), hosts)
 
 
-def _add_earlier_recoveries(diagnosis: Diagnosis, hosts: Hosts) -> Diagnosis:
+def _add_earlier_recoveries(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDiagnosis:
     stale = hosts.stale
     losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
     diagnosis = replace(
@@ -142,7 +142,7 @@ def _add_earlier_recoveries(diagnosis: Diagnosis, hosts: Hosts) -> Diagnosis:
     return diagnosis if diagnosis.may_continue else diagnosis.refused(stale_member_problems(stale), first=True)
 
 
-def _consider_rejoined_voters(diagnosis: Diagnosis, hosts: Hosts) -> Diagnosis:
+def _consider_rejoined_voters(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDiagnosis:
     """Prefer a forced start with a revision bump if emptied voters have restored the quorum. See `assessment.rejoined`."""
     rejoined = find_rejoined_voters(hosts.kept)
     if rejoined is None or diagnosis.verdict is Verdict.UNPROVEN:
@@ -160,12 +160,12 @@ def _consider_rejoined_voters(diagnosis: Diagnosis, hosts: Hosts) -> Diagnosis:
     return replace(diagnosis, possible_loss=diagnosis.possible_loss and Loss(rejoined.loss_without_bump))
 
 
-def _check_stoppable(diagnosis: Diagnosis, surveyed: Surveyed) -> Diagnosis:
+def _check_stoppable(diagnosis: HostDiagnosis, surveyed: Surveyed) -> HostDiagnosis:
     down = diagnosis.members if diagnosis.down else ()
     return diagnosis.refused(rules.check_stoppable(surveyed, down, diagnosis.others))
 
 
-def _add_other_histories(diagnosis: Diagnosis, surveyed: Surveyed, selection: Selection) -> Diagnosis:
+def _add_other_histories(diagnosis: HostDiagnosis, surveyed: Surveyed, selection: Selection) -> HostDiagnosis:
     """Add the comparison and its loss. An emptied host that returns after its removal is fenced at once, as any other."""
     if not selection.discarded:
         return diagnosis
@@ -187,7 +187,7 @@ def _add_other_histories(diagnosis: Diagnosis, surveyed: Surveyed, selection: Se
     )
 
 
-def _name_root_cause(diagnosis: Diagnosis, surveyed: Surveyed) -> Diagnosis:
+def _name_root_cause(diagnosis: HostDiagnosis, surveyed: Surveyed) -> HostDiagnosis:
     """Replace the findings that only follow from hidden data with that cause. A plan that does not need it stays."""
     problems = tuple(with_hidden_data(diagnosis.problems, surveyed.reached, surveyed.inventory))
     needed = {

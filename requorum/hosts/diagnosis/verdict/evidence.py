@@ -1,7 +1,9 @@
-"""Describe the classified hosts and members. These lines become `Diagnosis.proof`; no decision depends on them."""
+"""Describe the classified hosts and members. These lines become `HostDiagnosis.proof`; no decision depends on them."""
 
 from __future__ import annotations
 
+from requorum.common.wording import Routine, as_sentence
+from requorum.etcd.api.member_names import member_name, member_names
 from requorum.hosts.diagnosis.ending import describe_state
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.hazards.left_behind import describe_data_left_behind
@@ -12,9 +14,10 @@ from requorum.hosts.diagnosis.restores import find_superseded
 from requorum.hosts.diagnosis.unreachable import addresses_of_member, describe_listeners
 from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum
 from requorum.hosts.diagnosis.verdict.unstarted import describe_unstarted
-from requorum.hosts.diagnosis.wording import Routine, as_sentence, member_name, member_names, names_of
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.wording import names_of
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, describe_lost
+from requorum.run.unknown import UnreachableHost
 
 NO_QUORUM = Routine("No member responds to a linearizable read.")
 

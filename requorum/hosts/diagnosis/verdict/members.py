@@ -12,6 +12,7 @@ from enum import Enum, auto
 from functools import cached_property
 
 from requorum.common.consent import LossKind
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.excess import Excess, find_excess, find_kept, find_undecided
@@ -50,7 +51,6 @@ from requorum.hosts.diagnosis.verdict.unstarted import (
     unstarted_on_disk,
 )
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.hosts.facts.without_member import emptied_hosts
 from requorum.inventory import Inventory
 

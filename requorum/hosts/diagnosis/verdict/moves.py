@@ -7,17 +7,18 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from requorum.common.problems import Problem
+from requorum.common.wording import RERUN, lines
 from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.config.values import split_urls
+from requorum.etcd.tls.certificates import PAIRS
 from requorum.hosts.diagnosis.addresses import hosts_in, is_anywhere, missing_listen_addresses
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
 from requorum.hosts.diagnosis.preflight.start_failures import check_peer_listener, check_peer_urls
 from requorum.hosts.diagnosis.verdict.members import Hosts, Outage, Quorum
-from requorum.hosts.diagnosis.wording import RERUN, lines, names_of
+from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import ADDRESS_SETTINGS, Move
-from requorum.hosts.facts.pki.certificates import PAIRS
 
 
 def _moved(hosts: Hosts) -> list[tuple[HostFacts, Move]]:

@@ -13,6 +13,8 @@ from dataclasses import dataclass, replace
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.wording import lines, rerun_with
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.hosts import Standing
 from requorum.hosts.diagnosis.hazards.misplaced_data import has_unverified_copy
@@ -43,10 +45,10 @@ from requorum.hosts.diagnosis.preflight.stopped import (
 from requorum.hosts.diagnosis.unreachable import Survey, expected_host, shows_signs_of_life, unreachable_member_problem
 from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
 from requorum.hosts.diagnosis.verdict.moves import cannot_listen, without_moved
-from requorum.hosts.diagnosis.verdict.result import ChosenForce, Diagnosis, in_order
-from requorum.hosts.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order
+from requorum.hosts.diagnosis.wording import names_of, salvage_command, selection
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member, MemberList
+from requorum.run.diagnosis import ChosenForce
 from requorum.run.loss import Loss
 from requorum.run.verdict import Verdict
 
@@ -62,7 +64,7 @@ class RestartPlan:
     """The hosts that are replaced although they have committed more than any member of the restarted cluster has."""
 
 
-def plan_restart(outage: Outage, proof: tuple[str, ...]) -> Diagnosis | None:
+def plan_restart(outage: Outage, proof: tuple[str, ...]) -> HostDiagnosis | None:
     """Return how to restart the cluster; None if this run has no start left that could help. See `check_forceable`."""
     hosts = outage.hosts
     # An emptied voter that has rejoined was not fenced first, as the invariant requires. A confirmed force is resumed.
@@ -114,7 +116,7 @@ def _is_overruled_by_survivor(outage: Outage, members: list[HostFacts]) -> bool:
 
 def _assign_roles(
     outage: Outage, kept: Mapping[int, HostFacts], members: list[HostFacts], ahead: Collection[str]
-) -> Diagnosis:
+) -> HostDiagnosis:
     """Remove the members that do not keep their data, and let the reached hosts outside the quorum join."""
     hosts = outage.hosts
     listed = MemberList(0, tuple(outage.newest.members))
@@ -133,7 +135,7 @@ def _assign_roles(
     names = {facts.name for facts in members}
     others = {facts.name for facts in hosts.reached} - keeping
     joiners = {name for name in others if may_join(inventory, name)} | (keeping - names)
-    return Diagnosis(
+    return HostDiagnosis(
         Verdict.RESTARTABLE,
         proof=(),
         members=in_order(inventory, names),
@@ -163,7 +165,7 @@ def _check_members(outage: Outage, members: list[HostFacts], stopped: list[HostF
     return problems
 
 
-def _check_unreachable_voters(outage: Outage, roles: Diagnosis) -> list[Problem]:
+def _check_unreachable_voters(outage: Outage, roles: HostDiagnosis) -> list[Problem]:
     """Ask for a decision about the unreachable voters, unless their hosts are down and the run only starts members."""
     unknown = outage.having(MemberState.UNKNOWN)
     if not roles.removals and not roles.joiners and _are_down(unknown, outage.survey):

@@ -15,6 +15,9 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing import urls
 from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.wording import RERUN, as_sentence, lines, rerun_with, set_lost
+from requorum.etcd.alarms import CORRUPT
+from requorum.etcd.api.member_names import member_names
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.excess import ask_about_excess
@@ -26,7 +29,7 @@ from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
 from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.lineage import fenced_without_marker, find_stale_members
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm, nospace_remedy
 from requorum.hosts.diagnosis.preflight.running import check_process, is_in_quorum
 from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.hosts.diagnosis.preflight.start_failures import (
@@ -48,19 +51,10 @@ from requorum.hosts.diagnosis.unreachable import (
 from requorum.hosts.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.hosts.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, Surveyed
 from requorum.hosts.diagnosis.verdict.restart import can_leave_unreachable, can_restart, check_failed_member
-from requorum.hosts.diagnosis.wording import (
-    RERUN,
-    as_sentence,
-    lines,
-    member_names,
-    names_of,
-    rerun_with,
-    restore_command,
-    selection,
-    set_lost,
-)
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.wording import names_of, restore_command, selection
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.v2_api import V3_DOWN_ADVICE
+from requorum.run.unknown import UnreachableHost
 
 Subject = TypeVar("Subject")
 Rule = Callable[[Subject], list[Problem]]

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import has_quorum_without, voter_ids_of
 from requorum.hosts.diagnosis.unreachable import Survey, known_members, reached_hosts
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member
 
 
 def is_unannounced(member: Member | DbMember) -> bool:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from requorum.etcd.api.member_names import member_name
+from requorum.etcd.api.responses import MemberList
 from requorum.hosts.diagnosis.endpoints import pending_client_work
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.preflight.runtime import pending_probes
@@ -12,15 +14,13 @@ from requorum.hosts.diagnosis.unreachable import shows_signs_of_life
 from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.hosts.diagnosis.verdict.data_loss import loss_with_quorum
 from requorum.hosts.diagnosis.verdict.members import Hosts, MemberState, Quorum, classify_quorum, find_emptied_joiners
-from requorum.hosts.diagnosis.verdict.result import Diagnosis, in_order, unproven
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order, unproven
 from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
-from requorum.hosts.diagnosis.wording import member_name
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import MemberList
 from requorum.run.verdict import Verdict
 
 
-def judge(hosts: Hosts) -> Diagnosis:
+def judge(hosts: Hosts) -> HostDiagnosis:
     """Return the diagnosis when at least one member of the kept history is healthy."""
     if problems := first_objection(rules.ONE_QUORUM, hosts):
         return replace(unproven((), problems), settling=True)
@@ -49,7 +49,7 @@ def judge(hosts: Hosts) -> Diagnosis:
     return roles.refused(problems)
 
 
-def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
+def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> HostDiagnosis:
     """Return the roles and the loss for a cluster with quorum, under the provisional verdict HEALTHY."""
     inventory, reached = quorum.hosts.inventory, quorum.hosts.reached
     healthy, joiners = {facts.name for facts in quorum.hosts.staying}, quorum.joiners
@@ -64,7 +64,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
         unwritten=not quorum.is_written and is_recovery,
         never_joined=[one.host for one in quorum.to_remove if one.member.name and not one.member.client_urls],
     )
-    return Diagnosis(
+    return HostDiagnosis(
         verdict=Verdict.HEALTHY,
         proof=proof,
         survivor=quorum.anchor.name,

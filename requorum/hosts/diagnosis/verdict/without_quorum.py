@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum.common.text import plural
+from requorum.common.wording import Routine, lines
+from requorum.etcd.api.member_names import member_name
 from requorum.hosts.diagnosis.assessment.hosts import Standing
 from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
@@ -13,15 +15,16 @@ from requorum.hosts.diagnosis.preflight.running import is_in_quorum
 from requorum.hosts.diagnosis.unreachable import reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
-from requorum.hosts.diagnosis.verdict.result import ChosenForce, Diagnosis, roles_alone, unproven
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, roles_alone, unproven
 from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
-from requorum.hosts.diagnosis.wording import Routine, acceptance, lines, member_name
+from requorum.hosts.diagnosis.wording import acceptance
 from requorum.hosts.facts.host import HostFacts
+from requorum.run.diagnosis import ChosenForce
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Unread
 from requorum.run.verdict import Verdict
 
 
-def judge(hosts: Hosts) -> Diagnosis:
+def judge(hosts: Hosts) -> HostDiagnosis:
     """Return the diagnosis when no member is healthy. The members may still have a quorum that clients cannot reach."""
     found = _diagnose_without_quorum(hosts)
     causes = rules.quorum_at_other_url(hosts)
@@ -30,10 +33,10 @@ def judge(hosts: Hosts) -> Diagnosis:
         return found
     meaning = "The cluster has quorum, but no member serves at its advertised client URL."
     proof = evidence.describe_unserved_quorum(hosts)
-    return Diagnosis(Verdict.DEGRADED, proof, meaning=meaning, down=True, settling=True).refused(causes)
+    return HostDiagnosis(Verdict.DEGRADED, proof, meaning=meaning, down=True, settling=True).refused(causes)
 
 
-def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
+def _diagnose_without_quorum(hosts: Hosts) -> HostDiagnosis:
     rollback, proof = hosts.join_rollback, tuple[str, ...]()
     if rollback is not None:
         proof = (f"{rollback.survivor} had begun to roll back the join of {member_name(rollback.dropped)}.",)
@@ -47,7 +50,7 @@ def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
     return _diagnose_restart(outage) if len(outage.intact) >= outage.quorum else _diagnose_force(outage)
 
 
-def _diagnose_restart(outage: Outage) -> Diagnosis:
+def _diagnose_restart(outage: Outage) -> HostDiagnosis:
     """Return the diagnosis when enough voters have their data to form a quorum."""
     proof = evidence.describe_outage(outage)
     intact = [facts for facts in outage.hosts.current if facts.name in outage.intact]
@@ -68,10 +71,10 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         return _as_chosen(found, restart.find_chosen_force(outage))
     if not all(problem.decisions for problem in problems):
         problems = [*restart.emptied_voter_not_stopped(outage), *rules.damaged_data(outage), *problems]
-    return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
+    return HostDiagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
-def _as_chosen(found: Diagnosis, chosen: ChosenForce | None) -> Diagnosis:
+def _as_chosen(found: HostDiagnosis, chosen: ChosenForce | None) -> HostDiagnosis:
     """Return the diagnosis of a forced start, marked as the operator's choice if it is that."""
     if chosen is None:
         return found
@@ -109,7 +112,7 @@ def _is_accounted_for(voter: ClassifiedMember, survivor: Candidate) -> bool:
     return not is_contradicted and not is_cut_short and data.last <= survivor.last_keepable
 
 
-def _diagnose_force(outage: Outage) -> Diagnosis:
+def _diagnose_force(outage: Outage) -> HostDiagnosis:
     """Return the diagnosis when too few voters are known to have their data."""
     hosts, proof, intact = outage.hosts, evidence.describe_outage(outage), len(outage.intact)
     if problems := all_objections(rules.BEFORE_FORCE, outage):

@@ -1,1 +1,1 @@
-"""The machine under a member: its service, processes and disks."""
+"""The machine under a member: its processes, directories and programs."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
 from requorum.common.bundle import shell_script
+from requorum.common.parsing.backup_names import ASIDE_PREFIX, BACKUP_PREFIX, BACKUP_STEM
 from requorum.hosts.facts.machine import requirements
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.machine.process import IS_RUNNING
@@ -18,13 +19,6 @@ from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
 from requorum.hosts.launchers.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.remote.probes.disk import Room
 from requorum.remote.probes.ports import LISTENERS, OTHER_PORTS, Listener, parse_listeners, parse_ports
-
-BACKUP_STEM = "openshift-backup"
-BACKUP_PREFIX = f"{BACKUP_STEM}-"
-"""Names in the data directory that start with this are backups, not a member's data. It is a stored format."""
-
-ASIDE_PREFIX = f"{BACKUP_PREFIX}requorum-"
-"""Followed by a recovery ID, the directory inside the data directory to which that recovery moves old data."""
 
 COPY_PREFIX = f"{BACKUP_PREFIX}replaced-by-copy-"
 """Begins the directory of the files that a copy has replaced. The last Raft index of that copy and the run follow."""

@@ -1,1 +1,1 @@
-"""Addresses, names and ports."""
+"""The addresses of a host, and its links to its peers."""

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.etcd.config.values import split_urls
-from requorum.hosts.facts.shell import NAMES
+from requorum.remote.probes.names import NAMES
 
 OWN_ADDRESSES = (
     r"""{ ip -o address | awk '{sub("/.*", "", $4); printf "%s ", $4}' | grep . || hostname -I; } 2>/dev/null"""

@@ -10,7 +10,8 @@ from urllib.parse import urlsplit
 
 from requorum.common.bundle import shell_script
 from requorum.etcd.config.model import EtcdConfig, is_url
-from requorum.hosts.facts.shell import NAMES, VALID
+from requorum.hosts.facts.shell import VALID
+from requorum.remote.probes.names import NAMES
 from requorum.remote.probes.ports import SECONDS
 
 ASK = (

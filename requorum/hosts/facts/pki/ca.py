@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from requorum.etcd.tls.pem import certificates_of, is_valid, public_pem
 from requorum.hosts.facts.pki import kubeadm_pki
 from requorum.hosts.facts.pki.kubeadm_pki import KubeadmPki
 from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
@@ -134,22 +134,6 @@ class Ca:
 
 
 NO_CA = Ca()
-
-
-def certificates_of(pem: bytes) -> list[x509.Certificate]:
-    """Return the certificates in a PEM file; none if it is damaged."""
-    try:
-        return x509.load_pem_x509_certificates(pem)
-    except ValueError:
-        return []
-
-
-def is_valid(certificate: x509.Certificate, now: datetime) -> bool:
-    return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
-
-
-def public_pem(certificate: x509.Certificate) -> bytes:
-    return certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 
 def parse(output: str) -> Ca:

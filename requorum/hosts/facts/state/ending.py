@@ -16,9 +16,9 @@ from itertools import takewhile
 
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.hosts.facts.machine.process import IS_RUNNING
-from requorum.hosts.facts.state.service_log import FATAL
 from requorum.hosts.launchers.facts.preamble import TLS_FILES, variable_of
 from requorum.hosts.launchers.facts.runtime import LOG
+from requorum.offline.logs.errors import FATAL
 from requorum.remote.recording import recorded_errors
 
 RECENT_SECONDS = 600

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import base64
 import shlex
-from dataclasses import dataclass
 
 from cryptography import x509
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from requorum.hosts.facts.pki.certificates import missing_usages
-from requorum.hosts.facts.shell import CTL, PROBE
-from requorum.hosts.facts.state.api import AUTH_ERRORS
+from requorum.etcd.api.client import PROBE
+from requorum.etcd.api.responses import AUTH_ERRORS
+from requorum.etcd.tls.clients import ClientCertificate
+from requorum.hosts.facts.shell import CTL
 
 CERTIFICATE_COMMAND = (
     "#: the client certificate\n"
@@ -50,29 +49,6 @@ QUORUM_COMMAND = (
 )
 
 ROOT_COMMAND = f"#: a request that needs the role root\n{CTL}ctl user list > /dev/null"
-
-
-@dataclass(frozen=True, slots=True)
-class ClientCertificate:
-    """The certificate that etcdctl presents on one host."""
-
-    path: str
-    key_path: str
-    chain: tuple[x509.Certificate, ...]
-    """Empty if the file cannot be read."""
-    public_key: bytes
-    """The public part of the key, in PEM; empty if it cannot be read."""
-
-    @property
-    def common_name(self) -> str:
-        """The name that etcd takes for the user; empty if there is none."""
-        names = self.chain[0].subject.get_attributes_for_oid(NameOID.COMMON_NAME) if self.chain else []
-        return str(names[-1].value) if names else ""
-
-    @property
-    def allows_clients(self) -> bool:
-        """Whether the certificate's extendedKeyUsage, if it has one, allows client authentication."""
-        return not missing_usages(self.chain[0], [ExtendedKeyUsageOID.CLIENT_AUTH])
 
 
 def parse_certificate(output: str) -> ClientCertificate:

@@ -10,12 +10,12 @@ import re
 from dataclasses import dataclass
 
 from requorum.common import bundle
+from requorum.etcd.api.responses import MemberList
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
 from requorum.etcd.versions import capabilities
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.facts.shell import CTL
-from requorum.hosts.facts.state.api import MemberList
 from requorum.hosts.launchers.facts.runtime import FIND
 from requorum.hosts.launchers.facts.service import Unit
 

@@ -47,6 +47,7 @@ from requorum.hosts.launchers.facts.runtime import KUBELET
 from requorum.inventory.model import EtcdHost, Launching
 from requorum.remote import Remote, RemoteError
 from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
+from requorum.remote.probes.files import Files, parse_files
 
 Found = TypeVar("Found")
 
@@ -147,7 +148,7 @@ def _check_rivals(
     if any(unit.is_fenced for unit in found.candidates):  # A recovery that has begun must be able to end.
         return None
     if found.has_supervisord:
-        files = _read(name, remote, config_files.command([], first_questions(found)), config_files.parse)
+        files = _read(name, remote, config_files.command([], first_questions(found)), parse_files)
         found = replace(found, files=found.files | files)
     rivals = _with_files(name, remote, found, lambda known: launchers.find_rivals(known, clues, deployment.unit, conf))
     if not rivals:
@@ -178,7 +179,7 @@ def _discover_launcher(
     if clues.given.start_command:
         _refuse(foreign.check_commands_apply(name, found))
     questions = f'traces() {{\n{foreign.COMMAND}}}\nanswer traces "$(traces)"\n{first_questions(found)}'
-    files = _read(name, remote, config_files.command([RECORD], questions), config_files.parse)
+    files = _read(name, remote, config_files.command([RECORD], questions), parse_files)
     found = replace(found, files=found.files | files, containers=(*found.containers, *podman_containers(files)))
     if recorded := recorded_launcher(found):
         clues = replace(clues, earlier=(recorded,))
@@ -250,8 +251,8 @@ def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[D
         try:
             return judge(found)
         except UnreadFileError as error:
-            files = _read(name, remote, config_files.command(error.paths, error.questions), config_files.parse)
-            files |= config_files.Files(missing=tuple(path for path in error.paths if path not in files))
+            files = _read(name, remote, config_files.command(error.paths, error.questions), parse_files)
+            files |= Files(missing=tuple(path for path in error.paths if path not in files))
             if found.files | files == found.files:  # Asking again would never end.
                 expected = "an answer about how etcd is started"
                 raise RemoteError(name, expected=expected, found="none", advice=NOT_UNDERSTOOD) from None

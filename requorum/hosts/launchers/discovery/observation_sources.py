@@ -28,6 +28,8 @@ from requorum.hosts.launchers.facts.observation_commands import Started, UserCom
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
 from requorum.remote import Remote
 from requorum.remote.answers import parse_answer
+from requorum.remote.probes.files import Files as ReadFiles
+from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import filtered, omitted
 
 LAST_START = "etcd's last start"
@@ -68,7 +70,7 @@ class Sources:
     container: Container | None
     launch: Launch
     """The member's container, as far as it is known. Without one, it has no image."""
-    read: config_files.Files = field(default_factory=config_files.Files)
+    read: ReadFiles = field(default_factory=ReadFiles)
     _asked: set[tuple[str, ...]] = field(default_factory=set)
 
     def ask(self, questions: Iterable[tuple[str, ...]]) -> bool:
@@ -87,7 +89,7 @@ class Sources:
             "true",
         ]
         result = self.remote.run(filtered(config_files.command((), "\n".join(lines)), omitted), seconds=60)
-        self.read |= parse_answer(self.remote.name, result, config_files.parse, "how etcd is started")
+        self.read |= parse_answer(self.remote.name, result, parse_files, "how etcd is started")
         return True
 
     def answer(self, *topic: object) -> str:

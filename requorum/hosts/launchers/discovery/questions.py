@@ -8,14 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from requorum.hosts.diagnosis.wording import as_sentence, lines
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.common.wording import as_sentence, lines
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import Attempt, ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError
+from requorum.run.unknown import UnreachableHost
 
 
 @dataclass

@@ -1,1 +1,1 @@
-"""How a host runs etcd, and where its settings come from."""
+"""The commands and parsers that show what runs etcd on a host, in which state, and with which settings. No I/O."""

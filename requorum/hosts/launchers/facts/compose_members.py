@@ -18,10 +18,10 @@ from requorum.etcd.config.compose.project import Created, Project, Rendered, par
 from requorum.etcd.config.model import ConfigError, is_url
 from requorum.hosts.launchers.containers.docker import Container, is_member_command, members, signs_of
 from requorum.hosts.launchers.facts import container_engine
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
 from requorum.hosts.launchers.facts.offline import advise_while_serving, find_data_dir, salvage_command
+from requorum.remote.probes.files import Files
 
 GUIDE = "docs/guides/compose.md"
 _PEER_URL = re.compile(r"""initial[-_]advertise[-_]peer[-_]urls[= ]+["']?([^\s,"']+)""", re.IGNORECASE)

@@ -28,9 +28,9 @@ from requorum.etcd.config.model import (
 )
 from requorum.hosts.launchers.containers.docker import ENGINE, Signs, is_member_command
 from requorum.hosts.launchers.facts import config_files, container_engine
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.container_data import Unmounted, data_in_container
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
+from requorum.remote.probes.files import Files
 
 _MAIN = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))

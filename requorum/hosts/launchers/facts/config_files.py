@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import shlex
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable
 
 from requorum.common.parsing.file_secrets import redact_file
 from requorum.etcd.config.model import ConfigSource
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.remote.probes.files import PRINT_CONTENT, parse_files
 from requorum.remote.recording import filtered, omitted
 
 
@@ -33,35 +32,13 @@ def beside(path: str) -> str:
 
 
 PRINT_FILE = f"""
-print_file() {{  # prints one line about file $1: its content, or why it cannot be read
-  local content path=$1
+{PRINT_CONTENT}print_file() {{
+  local path=$1
   [ "$1" != {KUBEADM.manifest} ] || path={location(KUBEADM.manifest)}
-  if content=$(base64 -w0 -- "$path" 2>&1); then echo "file=$content $1"
-  elif [[ $content == *': No such file or directory' ]]; then echo "missing=$1"
-  else echo "unreadable=$1: ${{content##*: }}"
-  fi
+  print_content "$1" "$path"
 }}
 """
-"""Shell: `print_file PATH` prints the line that `parse` reads."""
-
-
-@dataclass(frozen=True, slots=True)
-class Files:
-    texts: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The content by path. Bytes that are not UTF-8 are surrogate escapes."""
-    missing: tuple[str, ...] = ()
-    unreadable: Mapping[str, str] = field(default_factory=dict)
-    """Why a file could not be read, by path."""
-    answers: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """What other programs report about the settings, by topic. It is never recorded."""
-
-    def __or__(self, other: Files) -> Files:
-        texts, unreadable = {**self.texts, **other.texts}, {**self.unreadable, **other.unreadable}
-        return Files(texts, (*self.missing, *other.missing), unreadable, {**self.answers, **other.answers})
-
-    def __contains__(self, path: str) -> bool:
-        """Return whether an attempt was made to read a file."""
-        return path in self.texts or path in self.missing or path in self.unreadable
+"""Shell: `print_file PATH` prints the line that `parse_files` reads."""
 
 
 def paths_of(source: ConfigSource) -> tuple[str, ...]:
@@ -77,29 +54,10 @@ def command(paths: Iterable[str], questions: str = "") -> str:
     return filtered(f"#: read etcd's settings{PRINT_FILE}{loop}", recorded)
 
 
-def parse(output: str) -> Files:
-    """Parse the lines of `print_file`, and ignore all others. Raises ValueError for damaged content."""
-    texts, missing, unreadable, answers = {}, [], {}, {}
-    for line in output.split("\n"):
-        key, _, value = line.partition("=")
-        if key == "file":
-            content, _, path = value.partition(" ")
-            texts[path] = base64.b64decode(content, validate=True).decode("utf-8", "surrogateescape")
-        elif key == "answer":
-            content, _, topic = value.partition(" ")
-            answers[topic] = base64.b64decode(content, validate=True).decode("utf-8", "replace")
-        elif key == "missing":
-            missing.append(value)
-        elif key == "unreadable":
-            path, _, reason = value.rpartition(": ")
-            unreadable[path] = reason
-    return Files(texts, tuple(missing), unreadable, answers)
-
-
 def recorded(output: str) -> str:
     """Return what may be recorded of the output of `command`: each file with only its harmless settings."""
     try:
-        files = parse(output)
+        files = parse_files(output)
     except ValueError:
         return omitted(output)
     parts = [

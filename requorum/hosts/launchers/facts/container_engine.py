@@ -14,8 +14,8 @@ from requorum.common.problems import Problem
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.model import Volume, directory_of
 from requorum.hosts.launchers.containers.docker import DOCKER, ENGINE, START_ALONE
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnreadFileError
+from requorum.remote.probes.files import Files
 
 FUNCTIONS = rf"""{ENGINE}
 hangs=

@@ -22,10 +22,10 @@ from requorum.etcd.config.systemd import Account
 from requorum.hosts.launchers.containers import docker as containers
 from requorum.hosts.launchers.containers.docker import DOCKER, Container
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
-from requorum.hosts.launchers.facts import config_files
-from requorum.hosts.launchers.facts.config_files import PRINT_FILE, Files
+from requorum.hosts.launchers.facts.config_files import PRINT_FILE
 from requorum.hosts.launchers.facts.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
 from requorum.remote.answers import MUST
+from requorum.remote.probes.files import Files, parse_files
 from requorum.remote.recording import filtered, omitted
 
 UNIT_DIRECTORIES = (
@@ -367,7 +367,7 @@ def parse(output: str) -> Discovered:
         kind="static-pod" if kind == "static-pod" else "container" if kind == "container" else "service",
         unit=unit,
         candidates=tuple(map(_candidate, units)),
-        files=config_files.parse(output),
+        files=parse_files(output),
         processes={int(pid): group for pid, _, group in processes},
         specifiers={"H": values.get("hostname", ""), "m": values.get("machine", "")},
         data=tuple(value for key, value in lines if key == "data"),

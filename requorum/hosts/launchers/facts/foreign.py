@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from requorum.common import invocation
@@ -19,8 +19,15 @@ from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
 from requorum.hosts.launchers.containers.docker import ENGINE, Container, is_member_command, members
 from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Discovered
-from requorum.hosts.launchers.facts.offline import REPLACE_MEMBER, RESTORE_SNAPSHOT, advise_by_hand, find_data_dir
+from requorum.hosts.launchers.facts.offline import (
+    DISTRIBUTIONS_GUIDE,
+    REPLACE_MEMBER,
+    RESTORE_SNAPSHOT,
+    advise_by_hand,
+    find_data_dir,
+)
 from requorum.remote.probes import distributions
+from requorum.remote.probes.distributions import DISTRIBUTIONS
 
 
 @dataclass(frozen=True)
@@ -130,7 +137,7 @@ def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
     for key, _, value in (line.partition("=") for line in output.splitlines()):
         traces.setdefault(key, []).append(value)
     containers = likely_members(found)
-    if problem := distributions.find_distribution(host, traces):
+    if problem := _find_distribution(host, traces):
         return problem
     for tool in _ORCHESTRATORS:
         if managed := [container for container in containers if tool.label in container.labels]:
@@ -268,3 +275,27 @@ def _script_refusal(host: str, image: str, what: str, data_dir: str, restore: st
         data_dir, replace="Replace only the failed members, as the image documents.", restore=restore
     )
     return Problem("entry-script-changes-members", host, summary, f"{_DIRECTLY} Or recover by hand.\n{by_hand}")
+
+
+def _find_distribution(host: str, traces: Mapping[str, Sequence[str]]) -> Problem | None:
+    """Return the refusal of a host of k3s or RKE2."""
+    program = next((program for program in DISTRIBUTIONS if program in traces), "")
+    if not program:
+        return None
+    name = DISTRIBUTIONS[program].name
+    server_dir = posixpath.join(traces[f"{program}-root"][0], "server")
+    role = traces.get(f"{program}-role", ())
+    if "agent" in role:
+        summary = f"This is an agent of {name}, which has no etcd."
+        return Problem("etcd-not-found", host, summary, f"etcd runs on the servers. See {DISTRIBUTIONS_GUIDE}.")
+    if "sqlite" in role:
+        summary = f"This server of {name} has no etcd data. It has a SQLite database, {server_dir}/db/state.db."
+        return Problem("etcd-not-found", host, summary, "Requorum cannot recover SQLite. Do not use `--cluster-reset`.")
+    found = " and ".join(traces[program])
+    summary = f"This is a server of {name}, which manages its own etcd in {server_dir}. It has {found}."
+    remedy = (
+        f"Set `runtime: {program}` under `etcd` in the inventory, and list every server. "
+        f"Requorum then says what is wrong and what to run ({DISTRIBUTIONS_GUIDE}).\n"
+        f"If {name} uses an external etcd, run Requorum on the hosts where that etcd is installed."
+    )
+    return Problem("etcd-managed-elsewhere", host, summary, remedy)

@@ -11,10 +11,10 @@ from dataclasses import replace
 from requorum.common.bundle import shell_script
 from requorum.hosts.launchers.containers import docker
 from requorum.hosts.launchers.containers.docker import Container
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.container_engine import FUNCTIONS
 from requorum.hosts.launchers.facts.discovery import UNIT_DIRECTORIES, Discovered
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
+from requorum.remote.probes.files import Files
 
 _SCRIPT = "hosts/launchers/facts/launchers.sh"
 _PROGRAM = re.compile(r"(?<![\w./=:-])(?:\.?/[\w./@+-]+|[\w./-]+\.sh\b)")

@@ -15,10 +15,6 @@ from requorum.etcd.config.model import ConfigError, ConfigSource, EtcdConfig, La
 RECORD = "/var/lib/requorum/observed.json"
 """Where a recovery saves what it has observed before it stops etcd. A stopped etcd shows less."""
 _RECORD_VERSION = 1
-FENCE_NAME = "proxy"
-"""The plain file in a data directory with which etcd exits before it opens a port or its data."""
-DELETION_NOTE = "/var/lib/requorum/launcher-deletes-data"
-"""Says that the launcher was seen removing files in the data directory. No run continues until the operator removes it."""
 START_OUTPUT = "/var/log/requorum-start.log"
 """Receives the output of a start command. That includes etcd's log, unless the command sends it elsewhere."""
 
@@ -48,6 +44,11 @@ class Launcher:
     files: tuple[str, ...] = ()
     """The files that are known to define how etcd starts. Backups include them."""
 
+    @property
+    def has_operators_commands(self) -> bool:
+        """Whether `start` and `stop` come from the inventory."""
+        return self.kind == "commands"
+
 
 @dataclass(frozen=True)
 class ObservedSource(ConfigSource):
@@ -74,6 +75,10 @@ class ObservedSource(ConfigSource):
     @property
     def required(self) -> tuple[str, ...]:
         return ()
+
+    @property
+    def is_editable(self) -> bool:
+        return False
 
     def place_of(self, setting: Setting | None) -> str:
         """The origin of a value, such as the log, is not where it can be edited."""
@@ -102,7 +107,7 @@ class ObservedSource(ConfigSource):
     def record(self) -> str:
         """Return the content of `RECORD`. Plans show it, so it has no tokens, and none of the operator's own commands."""
         launcher = self.launcher
-        if launcher.kind == "commands":
+        if launcher.has_operators_commands:
             launcher = replace(launcher, start="", stop="")
         settings = {}
         for name, setting in self.settings.items():

@@ -11,8 +11,9 @@ from collections.abc import Sequence
 
 from requorum.etcd.config.model import EtcdConfig, Launch
 from requorum.etcd.config.values import is_true
+from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.launchers.containers.docker import project_of
-from requorum.hosts.launchers.facts.observed import FENCE_NAME, START_OUTPUT, ObservedSource
+from requorum.hosts.launchers.facts.observed import START_OUTPUT, ObservedSource
 from requorum.hosts.launchers.facts.runtime import IMAGE_UNITS, TOOLS
 
 TLS_FILES = (

@@ -1,4 +1,4 @@
-"""Work out which unit runs a host's member, and from which settings. Pure: `hosts.launchers.facts.discovery` supplies the material.
+"""Work out which unit runs a host's member, and from which settings. Pure: `discovery` supplies the material.
 
 A unit is chosen only if the choice is clear. Picking the wrong one would stop, or force, another cluster's etcd.
 """

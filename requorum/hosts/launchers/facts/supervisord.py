@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.launcher_questions import answers_about, ask, unit_commands
 from requorum.hosts.launchers.facts.observed import Launcher
+from requorum.remote.probes.files import Files
 
 _VARIABLE = re.compile(r"""(\w+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^,\s]*))""")
 _EXPANSION = re.compile(r"%%|%\((\w+)\)(\d*[sd])")

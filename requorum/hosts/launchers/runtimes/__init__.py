@@ -1,4 +1,1 @@
-"""How etcd is run: as a systemd service, in a container, as a static pod, or by an operator's commands. No I/O.
-
-CONTRIBUTING.md describes how to add a runtime.
-"""
+"""Stop, fence, start and force etcd. There is one runtime for each way to run it. No I/O."""

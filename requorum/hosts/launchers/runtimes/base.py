@@ -9,8 +9,8 @@ from typing import Protocol
 from requorum.common.problems import Problem
 from requorum.etcd.config.env_file import FORCE_LINES, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
-from requorum.hosts.changes import Change, ScriptChange
 from requorum.hosts.changes.backup import snapshot_cleanup
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.maintenance import Maintenance
 from requorum.hosts.changes.restart import KillHung
 from requorum.hosts.facts.host import HostFacts
@@ -19,6 +19,7 @@ from requorum.hosts.launchers.facts.runtime import MANIFEST
 from requorum.hosts.launchers.facts.service import NOT_AT_BOOT
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from requorum.hosts.launchers.runtimes.volumes import check_data_on_host
+from requorum.run.change import Change
 
 START_BY_RECOVERY = "If this host should be a member, `requorum recover` starts it or lets it rejoin."
 

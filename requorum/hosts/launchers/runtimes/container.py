@@ -12,7 +12,7 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
-from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.changes.image_pulls import PULL_COMMAND, PULL_OPTION
@@ -29,6 +29,7 @@ from requorum.hosts.launchers.runtimes.base import (
 from requorum.hosts.launchers.runtimes.engines import DisablePodmanRestarts, DisableRestarts
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
 from requorum.hosts.launchers.runtimes.units import UnitRuntime, check_forceable
+from requorum.run.change import Change
 
 ARMED = "/run/requorum-force"
 """A container with `--force-new-cluster` may start only while this file exists. A reboot removes it."""

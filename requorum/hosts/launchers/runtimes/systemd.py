@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
@@ -17,6 +17,7 @@ from requorum.hosts.launchers.facts.runtime import CONTAINER, MANIFEST
 from requorum.hosts.launchers.runtimes.base import check_unit_loaded, config_not_read
 from requorum.hosts.launchers.runtimes.static_pod.problems import manifest_missing
 from requorum.hosts.launchers.runtimes.units import UnitRuntime, check_forceable
+from requorum.run.change import Change
 
 _CONTAINER_COMMAND = re.compile(r"(^|[\s/'\"])(runc|crun|rkt)\s")
 _CONTAINER_SCOPE = re.compile(r"(docker|runc|libpod|crio|cri-containerd)-.*\.scope")

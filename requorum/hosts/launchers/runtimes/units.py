@@ -23,7 +23,7 @@ from requorum.etcd.config.unit_force import (
     plain_overlay,
 )
 from requorum.etcd.config.values import parse_integer
-from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.files import AssembleFile, RemoveFile, WriteFile
 from requorum.hosts.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
 from requorum.hosts.diagnosis.preflight.capacity import has_large_database
@@ -37,6 +37,7 @@ from requorum.hosts.launchers.runtimes.base import (
     check_unit_enabled,
     kill_if_hung,
 )
+from requorum.run.change import Change
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""

@@ -6,11 +6,11 @@ import re
 from typing import TYPE_CHECKING
 
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
+from requorum.run.change import Change
 
 if TYPE_CHECKING:
     from requorum.hosts.launchers.scripts.facts import LauncherScripts

@@ -18,12 +18,14 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers import docker
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts import config_files, foreign
-from requorum.hosts.launchers.facts.observed import DELETION_NOTE, launcher_of
+from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.offline.scripts import rules
+from requorum.offline.scripts.notes import DELETION_NOTE
 from requorum.offline.scripts.rules import Layout
 from requorum.offline.scripts.shell import Effects, FileTest, Shell
 from requorum.remote import Remote
 from requorum.remote.answers import parse_answer
+from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import filtered, omitted
 
 _COMMAND = re.compile(r"(?m)^[ \t]*(?:Exec(?:Start|Stop)\w*|command)[ \t]*=[ \t]*[-+!:]*((?:.*\\\n)*.+)")
@@ -114,7 +116,7 @@ class LauncherScripts:
         functions = docker.ENGINE + shell_script("hosts/launchers/scripts/read.sh")
         questions = "\n".join([functions, "{", *calls, "} 2>/dev/null", "true"])
         result = self._remote.run(filtered(config_files.command((), questions), omitted), seconds=60)
-        return parse_answer(self._facts.name, result, config_files.parse, "the scripts that start etcd").answers
+        return parse_answer(self._facts.name, result, parse_files, "the scripts that start etcd").answers
 
     @property
     def _engine(self) -> str:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from requorum.audit.report.terms import Terms
-from requorum.hosts.diagnosis.rollback import RollbackPlan
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.abort.rules import plan_rollback
-from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.recovery.run import Run
+from requorum.run.description import Item
+from requorum.run.verdict import Verdict
 
 
 class AbortProcedure(Procedure):
@@ -19,7 +21,7 @@ class AbortProcedure(Procedure):
         super().__init__(run)
         self._undone = undone
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         if not self.applies():
             return found
         run = self.run
@@ -65,7 +67,7 @@ class AbortProcedure(Procedure):
         return self._undone.survivor
 
     @property
-    def refusal(self) -> RollbackPlan:
+    def refusal(self) -> HostRollbackPlan:
         """What prevents the rollback. The verdict does not."""
         return self.run.rollback_plan
 

@@ -14,6 +14,8 @@ from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import set_lost
+from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.assessment.hosts import find_discarded_before_abort
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.hazards.blockers import duplicate_machines, find_blockers
@@ -23,7 +25,7 @@ from requorum.hosts.diagnosis.lineage import own_id, removed_by
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.hosts.diagnosis.rollback import (
-    RollbackPlan,
+    HostRollbackPlan,
     client_actions,
     finish_advice,
     is_marker_lost,
@@ -38,19 +40,20 @@ from requorum.hosts.diagnosis.unreachable import (
     with_login_advice,
 )
 from requorum.hosts.diagnosis.verdict.unstarted import unstarted_members
-from requorum.hosts.diagnosis.wording import resume_command, set_lost
+from requorum.hosts.diagnosis.wording import resume_command
 from requorum.hosts.facts.bump import is_swapping
 from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import PATH, Marker, Restore, id_of, urls_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import PATH, Marker, id_of, urls_of
 from requorum.hosts.facts.restore import started_hosts
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember, describe_absence
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
 
 
 def plan_rollback(
     inventory: Inventory, survey: Survey, client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] | None = None
-) -> RollbackPlan:
+) -> HostRollbackPlan:
     """Plan the rollback on the etcd hosts, and on the client-only hosts, which have no markers."""
     client_hosts = client_hosts or {}
     reached = reached_hosts(survey)
@@ -62,7 +65,7 @@ def plan_rollback(
     left += [line for facts in reached for line in (*_describe_remaining_fence(facts), *_describe_earlier_force(facts))]
     uninspected = _check_all_inspected(unreachable, inventory)
     if not markers:
-        return RollbackPlan(problems=tuple(uninspected), left=tuple(left))
+        return HostRollbackPlan(problems=tuple(uninspected), left=tuple(left))
 
     clients = [facts for facts in client_hosts.values() if isinstance(facts, ClientHostFacts)]
     # A recovery that forces a new cluster restarts no client before that. And without quorum, a client may not start again.
@@ -88,7 +91,7 @@ def plan_rollback(
 
     newest = max(markers.values(), key=lambda one: one.recovery)
     no_action = "Remove the marker." if newest.repairs else "Only remove the marker."
-    return RollbackPlan(
+    return HostRollbackPlan(
         recovery=newest.recovery,
         survivor=newest.survivor,
         operator=newest.operator,
@@ -229,7 +232,7 @@ def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
             f"This is the survivor of recovery {marker.recovery}, but its marker {PATH} is gone and etcd is not running. "
             f"Its original state is unknown. {', '.join(left_to_undo(marker, survey))} must not start without it, "
             "because a host without data would bootstrap its own cluster.",
-            RollbackPlan(marker.recovery, marker.survivor).missing_marker_advice,
+            HostRollbackPlan(marker.recovery, marker.survivor).missing_marker_advice,
         )
     ]
 

@@ -19,8 +19,9 @@ from shlex import join, quote
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
+from requorum.etcd.restore import Restore
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import RESTORED_PATH, Marker, Restore
+from requorum.hosts.facts.marker import RESTORED_PATH, Marker
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.procedures.backup.rules import healthy_voters

@@ -12,9 +12,9 @@ from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.preflight import authentication
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
-from requorum.hosts.diagnosis.preflight.space import SEGMENT, Place, check_room
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.remote.probes.space import SEGMENT, Place, check_room
 
 RESERVE = 2 * SEGMENT
 """The bytes that a backup leaves free on a host. etcd may use the same disk, and stops if it cannot extend its WAL."""

@@ -24,7 +24,6 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.hosts.diagnosis.preflight import space
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.backup.hosts import open_remotes, survey_hosts, workspace
@@ -36,10 +35,11 @@ from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import open_folder
 from requorum.offline.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup, sha256_of
 from requorum.offline.backups.plain_copy import copy_from_backup
-from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file
+from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file, read_saved_snapshot
 from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.salvage.inputs import open_inputs
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+from requorum.remote.probes import space
 
 Row = tuple[str, str]
 """A label and a text."""
@@ -62,17 +62,6 @@ RESERVE = 512 << 20
 """The bytes of memory, and of space, that must remain for the member."""
 KUBELET_SHARE = 0.15
 """By default, the kubelet evicts pods when less than this share of its disk is free."""
-
-
-def read_saved_snapshot(path: Path) -> Snapshot:
-    """Verify and describe the output of `etcdctl snapshot save`. Raises DataError."""
-    try:
-        snapshot = read_file(path, path.name)
-    except SnapshotError as error:
-        raise DataError(error.problem.summary) from None
-    if not snapshot.has_checksum:
-        raise DataError("it does not end with etcd's checksum")
-    return snapshot
 
 
 def verify_v2(archive: Path) -> tuple[int, list[str]]:

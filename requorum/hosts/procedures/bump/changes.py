@@ -14,16 +14,16 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
+from requorum.etcd.api.client import PROBE
+from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.changes import ScriptChange, sandbox
-from requorum.hosts.changes.base import Shell, describe_failure, quote
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.service import api_from_data
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
-from requorum.hosts.facts.marker import DatabaseBump
 from requorum.hosts.facts.restore import Stage
-from requorum.hosts.facts.shell import PROBE
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.hosts.procedures.restore.changes import TAKE_TURN, at_stage, finish_staging
 from requorum.hosts.survey.comparisons.hashes import needs_test_key
@@ -32,6 +32,7 @@ from requorum.remote.probes.database import read_database
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.sync import SYNC_PROGRAM
 from requorum.remote.watch import with_watch
+from requorum.run.change import Shell, describe_failure
 
 _COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compacted' refusal || { cat refusal >&2; return 1; }"""
 """Makes etcd record a compaction. Revision 1 has no history to lose."""

@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.backup import STAMP
-from requorum.hosts.changes.base import ChangeFailedError, Shell, quote
+from requorum.hosts.changes.base import quote
 from requorum.hosts.changes.wal import Append
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.bump import bump_stage
@@ -29,6 +29,7 @@ from requorum.hosts.procedures.bump.changes import FLUSH, StageBump, revision_of
 from requorum.hosts.recovery.background import Background
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Remote, RemoteError, harmless
+from requorum.run.change import ChangeFailedError, Shell
 from requorum.run.patroni.plan import PatroniPlan
 
 SMALLEST_BYTES = 32 << 20

@@ -6,13 +6,13 @@ import shlex
 
 from requorum.audit.journal.records import Noted
 from requorum.common.problems import Problem
+from requorum.etcd.bump import DatabaseBump
+from requorum.etcd.restore import Restore
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.changes import Change
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.bump import aside_id, has_v2_data, revision_of
-from requorum.hosts.facts.marker import DatabaseBump, Restore
 from requorum.hosts.operations.etcd import aside_directory
 from requorum.hosts.procedures.bump import early_copy
 from requorum.hosts.procedures.bump.changes import Force, StageBump
@@ -23,6 +23,7 @@ from requorum.hosts.survey.comparisons.survivor import compare_with_database, fo
 from requorum.hosts.survey.member_data import predict_keys
 from requorum.remote import UnexpectedOutputError, harmless
 from requorum.remote.probes.database import read_database
+from requorum.run.change import Change
 
 
 class BumpCheck:

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from requorum.hosts.changes import Change
+from requorum.etcd.bump import DatabaseBump
+from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.hosts.facts.bump import Purpose, aside_id, bump_stage, is_swapping, staged_purpose, staging_id
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import DatabaseBump, Restore
 from requorum.hosts.facts.restore import Stage, stage_of, staging_directory
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.etcd import move_member_aside
 from requorum.hosts.procedures.bump.changes import Force, StageBump
 from requorum.hosts.procedures.restore.changes import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.hosts.procedures.restore.operations import separate_wal_dir
+from requorum.run.change import Change
 
 _SANDBOX = "/var/lib/requorum/bump-sandbox"
 """It contains etcd's log and no data, which stays in the staging directory."""

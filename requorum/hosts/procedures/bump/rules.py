@@ -7,24 +7,26 @@ from dataclasses import replace
 from functools import partial
 
 from requorum.common.problems import Problem
-from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
-from requorum.hosts.diagnosis.bump import BumpPlan, can_bump_in_database, find_absent_quorum
+from requorum.etcd.bump import MARGIN, Bump, DatabaseBump, Reason, decide_bump
+from requorum.etcd.restore import Restore, RestoredMember
+from requorum.hosts.diagnosis.bump import can_bump_in_database, find_absent_quorum
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.hosts.diagnosis.verdict.members import classify, classify_outage
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import bump_of, has_v2_data, includes_bump, is_bumped, recorded_bumps, revision_of
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import DatabaseBump, Restore, RestoredMember
 from requorum.hosts.procedures.bump.facts import KeySearch
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
+from requorum.run.diagnosis import BumpPlan
+from requorum.run.verdict import Verdict
 
 
-def add_forced_bump(run: Run) -> Diagnosis:
+def add_forced_bump(run: Run) -> HostDiagnosis:
     """Return the run's diagnosis with the bump, if the recovery forces its survivor. Raises RemoteError.
 
     Every run decides again until the bump is made, so the operator can still turn it off.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.diagnosis.preflight.certificate_files import kinds_sharing_files
 from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
@@ -18,6 +17,7 @@ from requorum.hosts.procedures.certificates.changes import (
     SignRequest,
     SignWithKey,
 )
+from requorum.run.change import Change
 
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:

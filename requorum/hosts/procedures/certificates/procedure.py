@@ -15,25 +15,25 @@ from dataclasses import replace
 from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
-from requorum.etcd.tls.clocks import check_clock
-from requorum.hosts.diagnosis.health import CERTIFICATE_DAYS
+from requorum.etcd.tls.certificates import CERTIFICATE_DAYS, PAIRS
 from requorum.hosts.diagnosis.preflight.certificate_files import begun_kinds, configured_kinds
 from requorum.hosts.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal
+from requorum.hosts.diagnosis.preflight.clocks import check_clock
 from requorum.hosts.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds, would_restart_unchanged
 from requorum.hosts.diagnosis.preflight.start_failures import check_certificates
 from requorum.hosts.diagnosis.preflight.stopped import is_stopped
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.restart import NO_LOSS
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import RepairWork
-from requorum.hosts.facts.pki.certificates import PAIRS
-from requorum.hosts.procedures.base import Item
 from requorum.hosts.procedures.certificates import rules
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.hosts.procedures.consequences import about
 from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
+from requorum.run.description import Item
+from requorum.run.diagnosis import RepairWork
+from requorum.run.verdict import Verdict
 
 _WRITING = "writing-but-not-responding"
 _FAULTY_PEER = "faulty peer certificate"
@@ -131,7 +131,7 @@ class CertificateRepair(Repair):
             hosts.update(name for name, facts in reached.items() if facts.has_data and not is_stopped(facts))
         return {name: tuple(configured_kinds(facts)) for name, facts in reached.items() if name in hosts}
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""
         if (work := self._pending()) is None:
             return found
@@ -157,7 +157,7 @@ class CertificateRepair(Repair):
             repairs=(*found.repairs[:-1], own),
         )
 
-    def _diagnose_hidden_quorum(self, found: Diagnosis) -> Diagnosis:
+    def _diagnose_hidden_quorum(self, found: HostDiagnosis) -> HostDiagnosis:
         """Return a diagnosis that only replaces the running members' certificates, and changes no membership.
 
         Their writes show that they have a quorum, but also keep the survey from reading their member list.
@@ -183,7 +183,7 @@ class CertificateRepair(Repair):
             advice=(),
         )
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the orders. If certificates are a reason to refuse, also say why they cannot be issued again."""
         if any(work.name == self.name for work in found.repairs):
             found = found.with_plan(Renewal(self._orders(found), self._serving_renewals(found), self._postponed(found)))
@@ -196,13 +196,13 @@ class CertificateRepair(Repair):
             found = found.refused(clock or rules.check_can_replace(facts, reached))
         return found
 
-    def _serving_renewals(self, found: Diagnosis) -> tuple[str, ...]:
+    def _serving_renewals(self, found: HostDiagnosis) -> tuple[str, ...]:
         """Return the members that get new certificates while they serve. If quorum is lost, there is none to keep."""
         if found.verdict is Verdict.LOST:
             return ()
         return tuple(name for name in _expiring_hosts(self.work) if name in (*found.members, *found.to_start))
 
-    def _postponed(self, found: Diagnosis) -> tuple[str, ...]:
+    def _postponed(self, found: HostDiagnosis) -> tuple[str, ...]:
         """Return the members that a resumed renewal must not restart. A refusal would also block the cluster's repair."""
         if not self._recorded():
             return ()
@@ -211,7 +211,7 @@ class CertificateRepair(Repair):
         restarted = [name for name in self._serving_renewals(found) if rules.needs_restart(reached[name])]
         return tuple(name for name in restarted if not (is_whole and would_restart_unchanged(reached[name])))
 
-    def _check_renewal(self, found: Diagnosis) -> Iterator[Problem]:
+    def _check_renewal(self, found: HostDiagnosis) -> Iterator[Problem]:
         """Yield why a requested renewal must not begin."""
         reached = self.run.reached
         expiring = _expiring_hosts(self.work)
@@ -241,14 +241,14 @@ class CertificateRepair(Repair):
                 remedy = f"Correct what the checks report for this host, then rerun:\n  {invocation.plain('checks')}"
                 yield Problem("renewal-unsafe", name, summary, remedy)
 
-    def _orders(self, found: Diagnosis) -> tuple[CertificateOrder, ...]:
+    def _orders(self, found: HostDiagnosis) -> tuple[CertificateOrder, ...]:
         run = self.run
         if found.survivor not in run.reached:
             return ()
         orders = rules.add_renewals(run.orders(), run.reached, self.work.hosts, run.client_names, self._days)
         return tuple(orders[name] for name in dict.fromkeys((*run.certified_hosts, *orders)) if name in orders)
 
-    def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
         """Yield why the certificates cannot be issued, and what would still be wrong with them."""
         reached, orders = self.run.reached, found.plan(Renewal).orders
         yield from (problem for order in orders if order.is_renewal for problem in order.problems)
@@ -365,13 +365,13 @@ def _expiring_hosts(work: RepairWork) -> tuple[str, ...]:
     return tuple(name for name in work.hosts if _EXPIRING + name in dict(work.details))
 
 
-def expiring_members(found: Diagnosis) -> tuple[str, ...]:
+def expiring_members(found: HostDiagnosis) -> tuple[str, ...]:
     """Return the members whose certificates are renewed before they expire."""
     renewal = found.plan(Renewal)
     return tuple(name for name in renewal.expiring if name not in renewal.postponed)
 
 
-def hosts_with_faults(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def hosts_with_faults(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the repair's hosts, without the members whose certificates work and only have to be renewed."""
     hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
     return [
@@ -379,7 +379,7 @@ def hosts_with_faults(found: Diagnosis, reached: Mapping[str, HostFacts]) -> lis
     ]
 
 
-def unresponsive_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def unresponsive_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the members that are running, and are expected to respond once they have their new certificates."""
     hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
     return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Problem
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.tls.certificates import NOT_YET_VALID, PAIRS, RENEWAL, missing_usages, trust_mismatch
 from requorum.etcd.tls.chains import Trust, end_of, is_root
-from requorum.etcd.tls.clocks import check_clock
+from requorum.etcd.tls.pem import public_pem
 from requorum.etcd.versions import capabilities
 from requorum.hosts.diagnosis.preflight.certificate_expiry import find_not_renewed
 from requorum.hosts.diagnosis.preflight.certificate_files import (
@@ -39,13 +40,13 @@ from requorum.hosts.diagnosis.preflight.certificates import (
     find_signers,
     new_order,
 )
+from requorum.hosts.diagnosis.preflight.clocks import check_clock
 from requorum.hosts.diagnosis.preflight.running import find_outdated_kinds, would_restart_unchanged
 from requorum.hosts.diagnosis.preflight.start_failures import check_certificates
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import ca
-from requorum.hosts.facts.pki.ca import public_pem
-from requorum.hosts.facts.pki.certificates import NOT_YET_VALID, PAIRS, RENEWAL, missing_usages, trust_mismatch
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
+from requorum.run.unknown import UnreachableHost
 
 
 @dataclass(frozen=True)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.membership import DisarmNoSpace
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, has_quota_flag, seconds_to_load
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.etcd import change_settings
 from requorum.hosts.procedures.quota.changes import Compact, Defragment
+from requorum.run.change import Change
 
 
 def compact(facts: HostFacts) -> list[Change]:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from requorum.common import bundle
 from requorum.common.problems import Problem
 from requorum.common.text import size as readable
+from requorum.etcd.alarms import can_keep_history, has_room
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, REPLACE
@@ -18,18 +19,16 @@ from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
-    can_keep_history,
     configured_quota,
     database_bytes,
     has_quota_flag,
-    has_room,
     is_out_of_space,
     running_quota,
 )
 from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
 from requorum.hosts.diagnosis.verdict.members import may_join
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.quota import operations, rules
 from requorum.hosts.procedures.quota.facts import (
@@ -43,6 +42,7 @@ from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_sp
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
+from requorum.run.unknown import MissingFactError
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
@@ -60,7 +60,7 @@ class FreeSpace(Repair):
     """Compact the history, defragment the members and disarm the NOSPACE alarm."""
 
     name, title = FREE_SPACE, "Free space"
-    steps_file = "test_full_quota.py"
+    steps_file = bundle.QUOTA_STEPS
     corrects = ("quota-too-small",)
 
     def find(self) -> Collection[str]:
@@ -77,7 +77,7 @@ class FreeSpace(Repair):
                 "alarm-nospace", "", "The database has reached its quota (NOSPACE), so etcd refuses every write."
             )
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, unless only data that is going to be replaced is out of space."""
         kept = rules.kept_members(found, self.run.reached)
         is_needless = kept and not any(map(is_out_of_space, kept)) and not self._recorded()
@@ -141,7 +141,7 @@ class FreeSpace(Repair):
             "and the alarm will be disarmed."
         )
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Refuse if the live data fills the quota or a disk. If it is not measured, the disks must hold the whole file."""
         found = super().conclude(found)
         source = self.run.reached.get(found.survivor)
@@ -162,7 +162,7 @@ class FreeSpace(Repair):
             for problem in rules.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
         )
 
-    def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
         """Return a quota that is too small for a database that this run does not shrink."""
         return _check_unshrunk_database(self.run)
 
@@ -281,7 +281,7 @@ class RaiseQuota(Repair):
             f"Running members will be restarted one at a time.{pause}"
         )
 
-    def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
         """Yield the hosts whose quota cannot be edited, and a quota that is still too small."""
         for facts in (self.run.reached[name] for name in self.work.hosts):
             if reason := self._why_not_editable(facts):

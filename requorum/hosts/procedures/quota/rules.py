@@ -7,19 +7,13 @@ from collections.abc import Mapping
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import size as readable
+from requorum.common.wording import lines, rerun_with
+from requorum.etcd.alarms import has_room, suggest_quota
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.manual_edits import describe_edit
-from requorum.hosts.diagnosis.preflight.capacity import (
-    QUOTA,
-    configured_quota,
-    database_bytes,
-    has_room,
-    running_quota,
-    suggest_quota,
-)
+from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.diagnosis.wording import lines, rerun_with
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 
 
@@ -29,7 +23,7 @@ def effective_quota(facts: HostFacts) -> int:
     return min(configured_quota(facts), running or configured_quota(facts))
 
 
-def kept_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[HostFacts]:
+def kept_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[HostFacts]:
     """Return the voters that keep their database. Any one of them can raise the alarm, so stopped ones count too."""
     survivor = reached.get(found.survivor)
     voters = survivor.api.members.voters if survivor and survivor.api.members else ()

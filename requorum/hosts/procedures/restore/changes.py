@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, replace
 
+from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
@@ -16,7 +17,6 @@ from requorum.hosts.changes.sandbox_restore import define_restore
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
-from requorum.hosts.facts.state.api import Api, Member, MemberList, Status
 from requorum.remote.sync import SYNC_PROGRAM
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000

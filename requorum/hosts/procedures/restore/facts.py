@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import posixpath
-from collections.abc import Generator
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache
 
 from requorum.common.threads import map_concurrently
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import Value, read_db, read_record, read_records
-from requorum.etcd.storage.bolt_reader import Range
-from requorum.etcd.storage.descent import Relation, State, relate
+from requorum.etcd.storage.backend import read_record
+from requorum.etcd.storage.descent import Relation, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import Keyless, find_lacking, read_keyless
 from requorum.hosts.diagnosis.assessment.excess import stored_revision
@@ -25,6 +21,7 @@ from requorum.hosts.survey.surveyor import Surveyor
 from requorum.offline.backups.snapshot_file import read_local
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
 from requorum.remote.probes.database import read_database
+from requorum.run.snapshots.state import read_state
 
 _UNREAD = "unreadable users, roles or leases"
 
@@ -87,19 +84,6 @@ def _find_lacking_in(restored: Keyless, remote: Remote, snap: str, wal: str) -> 
     except (DataError, RemoteError):
         return _UNREAD
     return find_lacking(restored, keyless)
-
-
-def read_state(remote: Remote | None, path: str) -> State:
-    """Summarize a database on a host, or on the control node. Its records are read on demand. Raises DataError."""
-    directory, name = posixpath.split(path)
-
-    def read(reader: Generator[list[Range], list[bytes], Value]) -> Value:
-        try:
-            return read_database(remote, directory, reader, name) if remote else read_local(path, reader)
-        except (RemoteError, OSError) as error:
-            raise DataError(f"{path} cannot be read: {error}") from None
-
-    return State(read(read_db()), cache(lambda revision: read(read_records(revision))))
 
 
 def _is_continued_by(snapshot: Snapshot, remote: Remote, snap: str) -> bool:

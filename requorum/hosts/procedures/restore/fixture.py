@@ -10,7 +10,6 @@ from typing import TypeVar
 from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently
 from requorum.etcd.snapshot import Snapshot
-from requorum.hosts.facts.host import MissingFactError
 from requorum.hosts.facts.restore import Stage, has_restored_data, stage_of, staging_directory, started_hosts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.operations.etcd import aside_directory
@@ -20,6 +19,7 @@ from requorum.hosts.survey.comparisons.revision_hash import hash_at
 from requorum.offline.backups.key_store import with_bump_record
 from requorum.offline.backups.snapshot_file import SnapshotError, open_store
 from requorum.remote import Remote, UnexpectedOutputError, harmless
+from requorum.run.unknown import MissingFactError
 
 Item = TypeVar("Item")
 

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from pathlib import PurePosixPath
 
+from requorum.etcd.api.responses import Member
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Snapshot, upload_path
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.data_dir import CreateDataDir
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import Restore
 from requorum.hosts.facts.restore import has_restored_data, stage_of, staging_directory
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations import etcd, marker
 from requorum.hosts.procedures.restore.changes import (
@@ -23,6 +22,7 @@ from requorum.hosts.procedures.restore.changes import (
     RemoveStaging,
     StageRestore,
 )
+from requorum.run.change import Change
 
 
 def stage(

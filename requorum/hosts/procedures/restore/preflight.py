@@ -7,13 +7,13 @@ from dataclasses import replace
 
 from requorum.common.problems import Problem
 from requorum.etcd.bump import Bump, Reason, decide_bump
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities, release_of
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_snapshot
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import Restore
 from requorum.hosts.facts.restore import Stage, stage_of
 from requorum.hosts.procedures.bump.rules import uses_kubernetes
 from requorum.hosts.procedures.restore.rules import describe_losses

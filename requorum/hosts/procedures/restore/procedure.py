@@ -16,24 +16,28 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.rescued import UNCERTAIN_KEYS
 from requorum.common.text import plural, size
 from requorum.common.times import age, date_and_clock, journal_time
+from requorum.common.wording import lines
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
-from requorum.hosts.diagnosis.bump import BumpPlan
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.diagnosis.restores import RestorePlan, without_markers
 from requorum.hosts.diagnosis.unreachable import reached_hosts
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.diagnosis.wording import lines
-from requorum.hosts.facts.marker import Restore
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import consequences
-from requorum.hosts.procedures.base import Item, Procedure
+from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.restore.facts import compare_hosts
 from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_versions
+from requorum.hosts.procedures.restore.remedies import with_remedy, without_call_for_snapshot
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.describe import has_restore_started
+from requorum.run import description
+from requorum.run.description import Item
+from requorum.run.diagnosis import BumpPlan
 from requorum.run.patroni.plan import PatroniPlan
-from requorum.run.snapshots.found import describe_found, with_remedy, without_call_for_snapshot
+from requorum.run.snapshots.found import describe_found
+from requorum.run.verdict import Verdict
 
 if TYPE_CHECKING:  # Every run consults this procedure, so whatever finds or reads a snapshot is imported on use.
     from requorum.hosts.procedures.restore.salvage.replayer import Replayer
@@ -98,7 +102,7 @@ class RestoreProcedure(Procedure):
             describe_found(backups, ()) if backups else "",
         )
 
-    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
+    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Give the verdict for the snapshot, if there is one."""
         snapshot, problems = self._source.result() if self._source else (None, ())
         if problems and problems[0].code == "snapshot-unreadable":
@@ -136,7 +140,7 @@ class RestoreProcedure(Procedure):
         advice = self.advise_unconfigured(hosts)
         return [Problem("ca-unavailable", "", "No host has etcd's certificates or its CA.", advice)] if advice else []
 
-    def _compare(self, snapshot: Snapshot) -> Diagnosis:
+    def _compare(self, snapshot: Snapshot) -> HostDiagnosis:
         inventory, survey = self.run.inventory, compare_hosts(self.run.surveyor, self.run.survey, snapshot)
         found = diagnose_restore(inventory, survey, snapshot)
         plan = replace(found.plan(RestorePlan), snapshot=snapshot, survey=survey)
@@ -148,13 +152,13 @@ class RestoreProcedure(Procedure):
         found = found.refused(check_versions(snapshot, [facts for facts in hosts if facts.name in found.members]))
         return found.refused(bump_for_restore(inventory, hosts, plan.restore, snapshot).problems)
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
         run, restore = self.run, found.restore
         if not run.request.restore and not found.rollback and restore is None:
             if not found.problems:
                 return found
-            from requorum.run.snapshots.search import suggest_snapshots
+            from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
 
             remotes = [run.remotes[name] for name in run.reached]
             return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
@@ -165,7 +169,7 @@ class RestoreProcedure(Procedure):
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
         return found.with_plan(BumpPlan(bump)).with_plan(replace(found.plan(RestorePlan), restore=restore))
 
-    def _with_alternative(self, found: Diagnosis) -> Diagnosis:
+    def _with_alternative(self, found: HostDiagnosis) -> HostDiagnosis:
         """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
         from requorum.run.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 
@@ -254,7 +258,7 @@ class RestoreProcedure(Procedure):
             yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
             return
         yield "Snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}."
-        yield consequences.TAKEN, _when(snapshot)
+        yield description.TAKEN, _when(snapshot)
         if not snapshot.has_checksum:
             yield "Warning", "The file has no checksum, so damage to a value in it cannot be detected."
         if snapshot.key_count == 0:
@@ -343,7 +347,7 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
         yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
         yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
     if bump := run.bump:
-        yield consequences.REVISION, consequences.bump_notice(bump)
+        yield description.REVISION, consequences.bump_notice(bump)
     yield from run.current_diagnosis.plan(PatroniPlan).notices
     away = consequences.unreachable_hosts(run)
     yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")

@@ -19,6 +19,9 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.rescued import AUTH_UNKNOWN
+from requorum.common.wording import RERUN, as_sentence, command, lines, rerun_with
+from requorum.etcd.api.responses import Member
+from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
@@ -28,20 +31,22 @@ from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_
 from requorum.hosts.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
 from requorum.hosts.diagnosis.unreachable import Survey, is_declared_lost, unreachable_member_problem
 from requorum.hosts.diagnosis.verdict import rules
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.members import Hosts, classify, may_join
-from requorum.hosts.diagnosis.wording import RERUN, acceptance, as_sentence, command, lines, names_of, rerun_with
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import RESTORED_PATH, Restore, RestoredMember
-from requorum.hosts.facts.state.api import Member
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.diagnosis.wording import acceptance, names_of
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import RESTORED_PATH
 from requorum.hosts.facts.without_member import describe_lost
 from requorum.inventory import Inventory
 from requorum.run.loss import Loss
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
 
 
-def diagnose_restore(inventory: Inventory, survey: Survey, snapshot: Snapshot) -> Diagnosis:
+def diagnose_restore(inventory: Inventory, survey: Survey, snapshot: Snapshot) -> HostDiagnosis:
     """Begin, resume or refuse a restore. A serving cluster that already comes from the snapshot gets an ordinary verdict."""
     hosts = classify(inventory, survey)
     if unfinished := find_resumable(hosts.reached):
@@ -52,8 +57,8 @@ def diagnose_restore(inventory: Inventory, survey: Survey, snapshot: Snapshot) -
     return _begin(hosts, snapshot)
 
 
-def refusal(*problems: Problem, proof: tuple[str, ...] = ()) -> Diagnosis:
-    return Diagnosis(Verdict.UNPROVEN, proof, may_continue=False).refused(problems)
+def refusal(*problems: Problem, proof: tuple[str, ...] = ()) -> HostDiagnosis:
+    return HostDiagnosis(Verdict.UNPROVEN, proof, may_continue=False).refused(problems)
 
 
 def check_before_replay(hosts: Hosts) -> list[Problem]:
@@ -61,7 +66,7 @@ def check_before_replay(hosts: Hosts) -> list[Problem]:
     return rules.first_objection((*_BEFORE_RESTORE, _member_in_damaged_data_without_host), hosts)
 
 
-def _begin(hosts: Hosts, snapshot: Snapshot) -> Diagnosis:
+def _begin(hosts: Hosts, snapshot: Snapshot) -> HostDiagnosis:
     inventory = hosts.inventory
     if problems := rules.first_objection(_BEFORE_RESTORE, hosts):
         return refusal(*problems)
@@ -89,7 +94,7 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> Diagnosis:
     return found
 
 
-def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> Diagnosis:
+def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> HostDiagnosis:
     marker, restore, members, proof = cluster.marker, cluster.restore, cluster.members, (cluster.describe(),)
     if snapshot.sha256 != restore.snapshot:
         return refusal(cluster.refuse_other(snapshot), proof=proof)
@@ -108,10 +113,10 @@ def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> Diagn
 
 def _roles(
     hosts: Hosts, restore: Restore, members: Sequence[str], coordinator: str, proof: tuple[str, ...]
-) -> Diagnosis:
+) -> HostDiagnosis:
     """Return a diagnosis in which all members start from the snapshot at once, and no host joins."""
     names, reached = hosts.inventory.host_names, {facts.name for facts in hosts.reached}
-    return Diagnosis(
+    return HostDiagnosis(
         verdict=Verdict.RESTORE,
         proof=proof,
         survivor=coordinator,
@@ -123,7 +128,7 @@ def _roles(
     )
 
 
-def _repeat(hosts: Hosts, cluster: RestoredCluster) -> Diagnosis:
+def _repeat(hosts: Hosts, cluster: RestoredCluster) -> HostDiagnosis:
     """The cluster comes from this very snapshot. `accept_loss` does not count: it may be left over from that restore."""
     marker = cluster.marker
     done = f"The cluster was already restored from this snapshot, by recovery {marker.recovery} of {marker.operator}."
@@ -149,7 +154,9 @@ def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
     return allowed or [min(reached, key=lambda facts: facts.name != snapshot.origin_host)]
 
 
-def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Diagnosis:
+def _weigh_losses(
+    roles: HostDiagnosis, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot
+) -> HostDiagnosis:
     """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
     inventory = hosts.inventory
     found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.consent.is_lost(f.name)) for f in holders}

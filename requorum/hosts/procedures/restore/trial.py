@@ -20,7 +20,6 @@ from requorum.hosts.changes import sandbox, sandbox_restore
 from requorum.hosts.changes.backup import DIGEST
 from requorum.hosts.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
-from requorum.hosts.diagnosis.preflight.space import Place, check_room
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.restore import has_restored_data
@@ -33,6 +32,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.probes.disk import MEASURE, Room
+from requorum.remote.probes.space import Place, check_room
 from requorum.remote.recording import recorded_errors
 from requorum.remote.watch import STALL_SECONDS, WATCH
 

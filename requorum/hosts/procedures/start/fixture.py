@@ -23,7 +23,7 @@ from requorum.run.executor import ChangeStoppedError, Executor
 
 
 class Starter:
-    """Starts the members in `Diagnosis.to_start`. Its methods raise as `Executor.apply` does."""
+    """Starts the members in `HostDiagnosis.to_start`. Its methods raise as `Executor.apply` does."""
 
     def __init__(self, cluster: Cluster, without: Collection[str] = ()) -> None:
         """Neither start nor wait for the members in `without`."""

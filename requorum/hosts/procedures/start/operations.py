@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.data_dir import GiveDirectory
 from requorum.hosts.changes.restart import AwaitMember, GiveData
 from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
@@ -12,6 +11,7 @@ from requorum.hosts.diagnosis.preflight.requirements import new_owner_of
 from requorum.hosts.diagnosis.preflight.stopped import START, exit_key
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations import etcd, marker
+from requorum.run.change import Change
 
 
 def give_data(facts: HostFacts) -> list[Change]:

@@ -18,15 +18,15 @@ from requorum.hosts.diagnosis.preflight.stopped import (
     is_failing_now,
     is_stopped,
 )
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import RepairWork
-from requorum.hosts.procedures.base import Item
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.hosts.procedures.consequences import about
 from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.start.trial import try_copies
 from requorum.hosts.recovery import locks
+from requorum.run.description import Item
+from requorum.run.diagnosis import RepairWork
 
 _WITHOUT_LOGIN = (
     "etcd authentication is enabled, and the inventory has no etcd.auth. The run will verify the quorum. "
@@ -34,7 +34,7 @@ _WITHOUT_LOGIN = (
 )
 
 
-def with_wrong_owner(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def with_wrong_owner(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the hosts on which etcd is to continue with data that its user cannot open."""
     keeping = {*found.members, *found.to_start, *found.joiners} - set(found.others)
     return [
@@ -52,7 +52,7 @@ class StartRepair(Repair):
     steps_file = "test_stopped_members.py"
     corrects = (PERMISSIONS,)
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the hosts of this run to those of earlier runs, except for members that are now to be replaced."""
         work = self._pending() or RepairWork(self.name, ())
         hosts = set(work.hosts)
@@ -77,7 +77,7 @@ class StartRepair(Repair):
         run.survey = {**run.survey, **try_copies(run.surveyor, failed)}
         return True
 
-    def conclude(self, found: Diagnosis) -> Diagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Say what an abort leaves. Stopping a member again could cost the cluster its quorum."""
         found = super().conclude(found)
         if found.rollback is None or not self.applies():
@@ -85,7 +85,7 @@ class StartRepair(Repair):
         left = f"{', '.join(self.work.hosts)}: A corrected owner or mode stays, and a started etcd is not stopped."
         return found.with_plan(replace(found.rollback, left=(*found.rollback.left, left)))
 
-    def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
         """Yield the permissions that are not corrected, because the directory has other uses."""
         for name in self.work.hosts:
             yield from check_user_access(self.run.reached[name], creates_wal=False)

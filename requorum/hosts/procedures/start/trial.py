@@ -17,9 +17,9 @@ from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import quote
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.service_log import parse_copy_crash
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.hosts.survey.surveyor import Surveyor
+from requorum.offline.logs.errors import parse_copy_crash
 from requorum.remote import RemoteError, Result
 from requorum.remote.watch import with_watch
 

@@ -9,22 +9,31 @@ from typing import TYPE_CHECKING
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.client import EtcdClient
-from requorum.hosts.changes.base import Change
 from requorum.hosts.changes.etcd_client import HostClient
 from requorum.hosts.changes.files import RemoveFile, WriteFile
-from requorum.hosts.clients.kubernetes.pause import Pause, plan_pause
-from requorum.hosts.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm, is_out_of_space
+from requorum.hosts.clients.kubernetes.pause import (
+    plan_pause,
+    restore_manifests,
+    start_managers,
+    stop_managers,
+    wait_for_leader,
+)
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes, has_alarm, is_out_of_space
 from requorum.hosts.diagnosis.preflight.hosts import check_can_back_up
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.quota import rules as space
+from requorum.hosts.procedures.undelete.changes import NeedlessWrite
 from requorum.hosts.recovery.backups.fetch import check_fetch_space
 from requorum.hosts.recovery.run import Run
+from requorum.run.change import Change
 from requorum.run.executor import Executor
 from requorum.run.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
-from requorum.run.undelete.changes import NeedlessWrite
+from requorum.run.undelete.pause import Pause
+from requorum.run.verdict import Verdict
 
 if TYPE_CHECKING:
     from requorum.hosts.procedures.undelete.host_keys import HostKeys
@@ -46,7 +55,7 @@ class Undelete(BaseUndelete[Run], Procedure):
         """Start reading the backup, if one is given."""
         _ = self._old_keys
 
-    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
+    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Find the member that takes the writes. Whatever else the cluster needs is left to another run."""
         found = ordinary()
         if reason := self._why_not_writable(found):
@@ -54,7 +63,7 @@ class Undelete(BaseUndelete[Run], Procedure):
             return self._refuse(found, reason, denials)
         return self._accept(found, tuple(name for name in found.members if self.run.reached[name].api.is_healthy))
 
-    def _why_not_writable(self, found: Diagnosis) -> str:
+    def _why_not_writable(self, found: HostDiagnosis) -> str:
         serving = {name: facts for name, facts in self.run.reached.items() if facts.api.is_healthy}
         if not serving:
             return NO_QUORUM
@@ -91,7 +100,7 @@ class Undelete(BaseUndelete[Run], Procedure):
 
     def _wait_for_collector(self) -> list[Problem] | None:
         pause = self._work.pause
-        return pause.wait_for_leader(self.run) if pause.hosts else []
+        return wait_for_leader(pause, self.run) if pause.hosts else []
 
     def _describe_backup(self) -> str:
         return f"A snapshot will first be saved in {self.run.inventory.backup.directory}."
@@ -119,14 +128,14 @@ class Undelete(BaseUndelete[Run], Procedure):
     def create_keys(self, host: str) -> list[Change]:
         """Write the missing keys, while the controller manager is stopped if it could delete them again."""
         pause = self._work.pause
-        return [*pause.stop(), self._write(host, HostClient), *pause.start(self.run)]
+        return [*stop_managers(pause), self._write(host, HostClient), *start_managers(pause, self.run)]
 
     def end_pause(self, executor: Executor) -> list[str]:
         """Let the controller manager start again after `create_keys` has failed. Return where it may still be stopped."""
         return [
             f"The controller manager may still be stopped on {change.host}. Repeat the command to start it, or run there:\n"
             f"  {change.describe()}"
-            for change in self._work.pause.restore_manifests()
+            for change in restore_manifests(self._work.pause)
             if executor.attempt([change])
         ]
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import SUMS
 from requorum.etcd.storage.v2_keys import READ2
-from requorum.hosts.changes import ScriptChange, sandbox
-from requorum.hosts.changes.base import quote
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.facts.state.v2_api import CTL2, DENIED
 from requorum.remote.sync import SYNC_PROGRAM
 

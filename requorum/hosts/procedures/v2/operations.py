@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.hosts.changes import Change
 from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths, fetch_copy
 from requorum.hosts.procedures.v2.changes import BackUpV2
+from requorum.run.change import Change
 
 
 def list_v2_keys(facts: HostFacts, paths: BackupPaths) -> list[Change]:

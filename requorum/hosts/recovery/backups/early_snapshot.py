@@ -15,7 +15,6 @@ from requorum.audit.journal.records import Noted, Planned
 from requorum.audit.plan_comparison import FRESH_SNAPSHOT
 from requorum.hosts.changes.backup import SaveSnapshot, SaveSnapshotAlongside
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import save_snapshot, snapshot_copy
 from requorum.hosts.recovery.backups.fetch import fetch_later
@@ -23,6 +22,7 @@ from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.offline.local_disk import measure_locally
 from requorum.remote.probes.disk import Room
 from requorum.run.executor import OrphanedError
+from requorum.run.verdict import Verdict
 
 SMALLEST_BYTES = 32 << 20
 """A smaller database is saved and fetched in about a second."""

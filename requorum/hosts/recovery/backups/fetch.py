@@ -23,11 +23,8 @@ from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPend
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.problems import Problem
 from requorum.hosts.changes.archive import find_fault
-from requorum.hosts.changes.base import ChangeFailedError, Shell
 from requorum.hosts.changes.fetch import Downloads, FetchCancelledError, FetchTree
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
-from requorum.hosts.diagnosis.preflight.space import Place, check_room
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths, Copy, data_copies
 from requorum.hosts.recovery.roles import Role
@@ -35,7 +32,10 @@ from requorum.hosts.recovery.run import Run
 from requorum.offline.backups.format import SavedFile
 from requorum.offline.local_disk import measure_locally
 from requorum.remote import CommandEnded, Remote, RemoteError, harmless
+from requorum.remote.probes.space import Place, check_room
+from requorum.run.change import ChangeFailedError, Shell
 from requorum.run.executor import Executor
+from requorum.run.verdict import Verdict
 
 POLL_SECONDS = 0.1
 CANCEL_SECONDS = 2.0

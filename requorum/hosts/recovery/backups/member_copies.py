@@ -9,8 +9,8 @@ from pathlib import PurePosixPath
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.problems import Evidence, Problem
+from requorum.common.wording import rerun_with
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.diagnosis.wording import rerun_with
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, discard_advice
 from requorum.hosts.survey.member_data import verify_database
 from requorum.remote import UnexpectedOutputError, harmless

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from requorum.audit.journal.records import BackupVerified
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.operations.etcd import aside_directory
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.run import Run
 from requorum.remote import harmless
 from requorum.remote.watch import STALL_SECONDS, watch_read
 from requorum.run.discarded import list_discarded, require_room
+from requorum.run.verdict import Verdict
 
 _DATA = "data.tar.gz"
 _WAL = "wal.tar.gz"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from requorum.common.consent import LossKind
 from requorum.hosts.diagnosis.assessment.hosts import CRASHES, UNREADABLE, Standing
 from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.inventory import Inventory
 
 
-def find_discarding_hosts(diagnosis: Diagnosis, inventory: Inventory) -> set[str]:
+def find_discarding_hosts(diagnosis: HostDiagnosis, inventory: Inventory) -> set[str]:
     """Return those hosts, including the ones that an earlier run of the recovery has already emptied."""
     if restore := diagnosis.restore:
         is_salvage = restore.replayed is not None and restore.replayed.target is None

@@ -15,22 +15,22 @@ from requorum.audit.journal.file import JournalError
 from requorum.common import progress
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.threads import read_each
+from requorum.etcd.api.responses import LEARNER_REFUSAL, Member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voters_of
 from requorum.hosts.diagnosis.lineage import host_of
 from requorum.hosts.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
 from requorum.hosts.diagnosis.preflight.hosts import LEAVE_OUT
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.diagnosis.wording import restore_command
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
-from requorum.hosts.facts.state.api import LEARNER_REFUSAL, Member
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.histories import have_common_record
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
+from requorum.run.verdict import Verdict
 
 
 class Learner:

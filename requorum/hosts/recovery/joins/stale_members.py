@@ -20,13 +20,14 @@ from urllib.parse import urlsplit
 from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently, start_daemon
+from requorum.etcd.api.client import PROBE
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.hosts.diagnosis.unreachable import Survey, likely_urls
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.shell import PROBE
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import emptied_hosts
 from requorum.hosts.recovery import locks, waits
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
@@ -40,7 +41,7 @@ from requorum.hosts.survey.comparisons.hashes import (
 )
 from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
 from requorum.hosts.survey.member_data import fetched_store
-from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, as_unreachable, foreign_urls
+from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.connection import connect
@@ -49,6 +50,8 @@ from requorum.remote.dialler import BRIEF_SECONDS, Dialler
 from requorum.remote.endpoint import resolve
 from requorum.remote.probes import ports
 from requorum.remote.probes.database import read_database
+from requorum.run.unknown import UnreachableHost, as_unreachable
+from requorum.run.verdict import Verdict
 
 Seen = TypeVar("Seen")
 
@@ -193,7 +196,7 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
     return [Problem("data-returned", "", summary, remedy)]
 
 
-def _verdict_changed(diagnosis: Diagnosis, cause: Sequence[str] = ()) -> Problem:
+def _verdict_changed(diagnosis: HostDiagnosis, cause: Sequence[str] = ()) -> Problem:
     lines = [
         *cause,
         f"The verdict is now: {diagnosis.reported_verdict.value}.",

@@ -13,17 +13,19 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from requorum.common import progress
+from requorum.common.wording import LogAdvice
+from requorum.etcd.api.client import PROBE
+from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.backup import saved_hash
 from requorum.hosts.changes.sandbox_restore import checksum_query, hash_script, hashkv_query
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
-from requorum.hosts.diagnosis.wording import LogAdvice
 from requorum.hosts.facts.bump import ForcedCopy
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.shell import CTL, PROBE
+from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state import key_pages
-from requorum.hosts.facts.state.api import Hash, checksum_command, hash_command, parse_hash
+from requorum.hosts.facts.state.api import checksum_command, hash_command
 from requorum.hosts.facts.state.key_pages import encode_bounds
 from requorum.hosts.survey.comparisons.revision_hash import hash_at
 from requorum.hosts.survey.surveyor import unexpected_answer

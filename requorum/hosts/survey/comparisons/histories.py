@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
+from requorum.etcd.api.client import PROBE
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
@@ -17,7 +18,6 @@ from requorum.etcd.storage.keyless import find_lacking
 from requorum.hosts.diagnosis.assessment.means import Shortfall
 from requorum.hosts.facts.bump import has_v2_data
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.shell import PROBE
 from requorum.hosts.survey.authentication import is_auth_enabled
 from requorum.hosts.survey.comparisons.hashes import COMPACTED, page_bounds
 from requorum.hosts.survey.comparisons.keys import served_keys

@@ -16,10 +16,11 @@ from typing import NamedTuple
 
 from requorum.common import progress
 from requorum.common.threads import read_each
+from requorum.etcd.api.client import PROBE
+from requorum.etcd.api.responses import Hash
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.host import Agreement, HostFacts
-from requorum.hosts.facts.shell import CTL, PROBE
-from requorum.hosts.facts.state.api import Hash
+from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.key_pages import PAGES, encode_bounds
 from requorum.hosts.survey.comparisons.hashes import hash_keys, hash_store, page_bounds
 from requorum.hosts.survey.comparisons.keys import KEYS_SHOWN

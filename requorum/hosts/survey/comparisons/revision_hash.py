@@ -12,9 +12,11 @@ import json
 from dataclasses import dataclass, replace
 
 from requorum.common import progress
+from requorum.etcd.api.client import PROBE
+from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.etcd.storage.protobuf import encode
-from requorum.hosts.facts.shell import CTL, PROBE
-from requorum.hosts.facts.state.api import Hash, hash_command, parse_hash
+from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.state.api import hash_command
 from requorum.remote import Remote, harmless
 
 _CURRENT = 0

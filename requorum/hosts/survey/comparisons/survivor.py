@@ -12,10 +12,9 @@ from requorum.audit.journal.records import StoreMeasured
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem
+from requorum.common.wording import command as command_line
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.diagnosis.wording import command as command_line
 from requorum.hosts.facts.bump import ForcedCopy, is_bumped, parse_forced_copy
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.survey.comparisons.hashes import (
@@ -29,6 +28,7 @@ from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
 from requorum.hosts.survey.member_data import fetched_store
 from requorum.remote import RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.probes.database import read_database
+from requorum.run.verdict import Verdict
 
 Result = TypeVar("Result")
 

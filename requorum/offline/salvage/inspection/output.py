@@ -150,7 +150,7 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     if db is None or usage is None or "NOSPACE" not in _alarms(shown):
         return
     # This import would slow down every other inspection.
-    from requorum.hosts.diagnosis.preflight.capacity import has_room, suggest_quota
+    from requorum.etcd.alarms import has_room, suggest_quota
 
     quota = suggest_quota(db.size)
     yield Step(

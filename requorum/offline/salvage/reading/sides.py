@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from requorum.common.wording import as_sentence
+from requorum.etcd.api.client import PROBE
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_loss import KeyLoss
-from requorum.hosts.diagnosis.wording import as_sentence
-from requorum.hosts.facts.shell import PROBE
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.reading.pairing import Side, compare
 from requorum.offline.salvage.reading.source import Source, open_remains, open_source

@@ -22,8 +22,8 @@ from requorum.audit.integrity.verify import Status, verify
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted
 from requorum.audit.report.render import write_all
-from requorum.hosts.procedures.backup.verification import read_saved_snapshot
 from requorum.offline.backups.format import Manifest, SavedFile
+from requorum.offline.backups.snapshot_file import read_saved_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
 from tests.unit.facts.samples import Sample

@@ -10,8 +10,8 @@ import pytest
 from requorum.audit.journal.titles import FORCED_START, START_ON_COPY, Titles
 from requorum.audit.report.html import render_page
 from requorum.audit.report.render import read_report
+from requorum.etcd.bump import DatabaseBump
 from requorum.hosts.clients.patroni.changes import RemoveKeys
-from requorum.hosts.facts.marker import DatabaseBump
 from requorum.hosts.operations import etcd
 from requorum.hosts.procedures.bump import operations as bump
 from requorum.hosts.procedures.bump.changes import Force

@@ -13,7 +13,7 @@ from requorum.audit.report.allure import write_results
 from requorum.audit.report.html import render_page
 from requorum.audit.report.model import WaitReport
 from requorum.common.times import between
-from requorum.hosts.facts.marker import DatabaseBump
+from requorum.etcd.bump import DatabaseBump
 from requorum.hosts.procedures.bump.changes import StageBump
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.survey.comparisons.hashes import SMALL_BYTES

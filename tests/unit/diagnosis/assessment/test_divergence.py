@@ -8,8 +8,9 @@ import pytest
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     THREE,

@@ -19,14 +19,15 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
 from requorum.hosts.diagnosis.assessment.means import HISTORIES
 from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import RepairWork
 from requorum.hosts.procedures.histories import HistoryRepair
 from requorum.hosts.procedures.registry import means_of
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.histories import HistoryComparison
 from requorum.hosts.survey.surveyor import Surveyor
+from requorum.run.diagnosis import RepairWork
 from tests.unit.builders import (
     data,
     healthy,
@@ -44,7 +45,7 @@ from tests.unit.diagnosis.choices import decided, keeping
 
 States = dict[int, dict[bytes, bytes]]
 """A host's keys at each revision that it has not compacted."""
-Decide = Callable[..., Diagnosis]
+Decide = Callable[..., HostDiagnosis]
 OLD = {b"a": b"1", b"b": b"1"}
 SURVIVOR: States = {40: OLD, 41: OLD | {b"a": b"2"}, 50: {b"a": b"3", b"new": b"1"}}
 
@@ -63,7 +64,7 @@ def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
         *,
         accept: bool = False,
         lost: tuple[int, ...] = (),
-    ) -> Diagnosis:
+    ) -> HostDiagnosis:
         def fake_keys(_: object, facts: HostFacts, revision: int) -> KeyDigests | None:
             if facts.data and facts.data.error:
                 raise DataError(facts.data.error)

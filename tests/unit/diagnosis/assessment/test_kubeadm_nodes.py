@@ -8,13 +8,16 @@ import pytest
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.procedures.bump.rules import may_lose_writes, uses_kubernetes
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,
@@ -47,7 +50,7 @@ def kubeadm(facts: HostFacts, version: str = "3.5.16") -> HostFacts:
     return replace(facts, unit=unit, machine=machine, conf=conf(n, range(n + 1)))
 
 
-def diagnosed(*hosts: HostFacts | UnreachableHost, using: Inventory | None = None) -> Diagnosis:
+def diagnosed(*hosts: HostFacts | UnreachableHost, using: Inventory | None = None) -> HostDiagnosis:
     return diagnose(using or inventory(), survey(*(kubeadm(f) if isinstance(f, HostFacts) else f for f in hosts)))
 
 

@@ -12,11 +12,12 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.origins import has_bootstrapped_since
 from requorum.hosts.diagnosis.marker import member_lines
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     CLUSTER,
     THREE,

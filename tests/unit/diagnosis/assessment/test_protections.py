@@ -10,10 +10,11 @@ from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, unreadable
 from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
 from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.activity import State
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.state.v2_api import parse
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,

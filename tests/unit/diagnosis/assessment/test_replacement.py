@@ -13,14 +13,16 @@ from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
 from requorum.hosts.diagnosis.assessment.hosts import CRASHES
 from requorum.hosts.diagnosis.assessment.means import REPLACE, Shortfall
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import Agreement, HostFacts
-from requorum.hosts.facts.marker import RepairWork
 from requorum.hosts.procedures.registry import means_of
 from requorum.hosts.procedures.replace import ReplaceMembers
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
+from requorum.run.diagnosis import RepairWork
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,
@@ -46,7 +48,7 @@ def crashing(found: DataDir | None = None, crash: Crash = TORN) -> HostFacts:
     return stopped(2, replace(found or data(2), crash=crash))
 
 
-def codes(found: Diagnosis) -> list[str]:
+def codes(found: HostDiagnosis) -> list[str]:
     return [problem.code for problem in found.problems]
 
 
@@ -170,7 +172,7 @@ def test_under_the_alarm_a_member_that_cannot_be_compared_is_replaced() -> None:
     assert found.rejected == {name(2): NOT_COMPARED}
 
 
-def repaired(decided: Inventory, *hosts: HostFacts) -> Diagnosis:
+def repaired(decided: Inventory, *hosts: HostFacts) -> HostDiagnosis:
     """Return the diagnosis of a run that can start and replace members."""
     run = Run("plan", decided, Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
     run.survey, repair = survey(*(replace(facts, may_start=True) for facts in hosts)), ReplaceMembers(run)

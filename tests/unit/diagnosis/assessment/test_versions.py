@@ -9,7 +9,7 @@ import pytest
 from requorum.common.decisions import Decisions
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.versions import HAS_MORE, NOT_COMPARED, find_disagreement
-from requorum.hosts.facts.marker import RepairWork
+from requorum.run.diagnosis import RepairWork
 from tests.unit.builders import healthy, inventory, members, name, names, node, recovery_marker, stopped
 
 REPLACING = replace(recovery_marker(), repairs=(RepairWork(REPLACE, names(1), ((f"{node(1):x}", HAS_MORE),)),))

@@ -14,16 +14,17 @@ import pytest
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.preflight.stopped import START, exit_key
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.procedures import decision, inspection
+from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.last_block import describe_failures
-from requorum.run.outlook import look_ahead
+from requorum.run.verdict import Verdict
 from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
 from tests.unit.diagnosis.generated.model import World
 
@@ -97,7 +98,7 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
 
 
 @contextmanager
-def _decided(world: World, inventory: Inventory, markers: Mapping[str, Marker]) -> Iterator[tuple[Run, Diagnosis]]:
+def _decided(world: World, inventory: Inventory, markers: Mapping[str, Marker]) -> Iterator[tuple[Run, HostDiagnosis]]:
     with TemporaryDirectory() as folder, fake_hosts(world, markers):
         run = Run("recovery", inventory, Path(folder), "r1", "ada@desk", 1, ())
         inspection._survey(run, may_go_ahead=False)

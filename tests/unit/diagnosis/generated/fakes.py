@@ -16,6 +16,7 @@ from zlib import crc32
 import pytest
 
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Api, Hash, Member, MemberList, Status
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
@@ -31,13 +32,12 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from requorum.hosts.clients.patroni import fixture as patroni
 from requorum.hosts.diagnosis.addresses import is_stalled, with_move
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import Activity
 from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.network.peers import Outcome
 from requorum.hosts.facts.state import ending
-from requorum.hosts.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.hosts.procedures.quota import facts as usage
 from requorum.hosts.procedures.quota import procedure as quota
 from requorum.hosts.procedures.restore.salvage.replayer import Replayer
@@ -54,6 +54,7 @@ from requorum.remote import Remote
 from requorum.remote.probes import ports
 from requorum.remote.result import Result
 from requorum.run.snapshots import search
+from requorum.run.unknown import UnreachableHost
 from tests.unit import builders
 from tests.unit.diagnosis.generated import journals
 from tests.unit.diagnosis.generated.model import LOCALHOST, Disk, Entry, Host, Peer, World

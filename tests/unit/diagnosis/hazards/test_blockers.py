@@ -9,11 +9,14 @@ import pytest
 
 from requorum.etcd.config.model import Launch
 from requorum.etcd.storage.data_dir import DataDir, unreadable
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.marker import Marker
 from requorum.inventory.decisions import with_decisions
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     DEAF,
     FIVE,
@@ -40,7 +43,7 @@ from tests.unit.diagnosis.messages import advice, codes, proof
 DENIED = replace(DEAF, error="Error: etcdserver: permission denied")
 
 
-def refused(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Diagnosis:
+def refused(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostDiagnosis:
     found = diagnose(inventory(len(hosts), lost=lost), survey(*hosts))
     assert (found.verdict, found.may_continue, found.acts) == (Verdict.UNPROVEN, False, False)
     assert found.advice

@@ -7,9 +7,11 @@ from dataclasses import replace
 import pytest
 
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import OpenFile, Process
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     THREE,
     conf,
@@ -45,7 +47,7 @@ def gone(n: int, files: tuple[OpenFile, ...] = DELETED) -> HostFacts:
     return with_open_files(facts(n, machine=machine(n, has_wal=False)), files)
 
 
-def refused(found: Diagnosis) -> str:
+def refused(found: HostDiagnosis) -> str:
     assert (found.verdict, found.may_continue, found.survivor) == (Verdict.UNPROVEN, False, "")
     return text(found)
 

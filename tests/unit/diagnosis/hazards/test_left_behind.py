@@ -8,8 +8,10 @@ from pathlib import Path
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.left_behind import find_data_left_behind
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, healthy, inventory, name, survey
 
 
@@ -17,7 +19,7 @@ def left(folder: str, copy: DataDir) -> NearbyData:
     return NearbyData(folder, copy, extra=ExtraWrites((copy.revision or 13) - 1))
 
 
-def diagnose_with(*copies: NearbyData, revision: int = 1, data_dir: str = "/data/etcd") -> Diagnosis:
+def diagnose_with(*copies: NearbyData, revision: int = 1, data_dir: str = "/data/etcd") -> HostDiagnosis:
     hosts = []
     for n in range(3):
         api = healthy(n).api

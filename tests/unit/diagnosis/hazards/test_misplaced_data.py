@@ -13,10 +13,12 @@ from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.hosts.diagnosis.hazards.misplaced_data import chosen_copy
 from requorum.hosts.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.inventory.decisions import with_decisions
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     STOPPED,
     conf,
@@ -51,7 +53,7 @@ def database_only(revision: int) -> HostFacts:
     return replace(near(data_entries=("member",)), db_only_revision=revision)
 
 
-def found(one: HostFacts, *, lost: bool = False) -> Diagnosis:
+def found(one: HostFacts, *, lost: bool = False) -> HostDiagnosis:
     return diagnose(inventory(lost=[1] if lost else []), survey(leaderless(0), one, emptied(2)))
 
 
@@ -140,7 +142,9 @@ def wal_data(n: int, **more: object) -> DataDir:
 SHARED = frozenset({name(0)})
 
 
-def diagnose_with_copy(copy: DataDir, *, own: HostFacts | None = None, shared: frozenset[str] = SHARED) -> Diagnosis:
+def diagnose_with_copy(
+    copy: DataDir, *, own: HostFacts | None = None, shared: frozenset[str] = SHARED
+) -> HostDiagnosis:
     """Return the diagnosis when etcd-1 is emptied and has this copy nearby."""
     host = replace(own or near(BAK), nearby_data=(NearbyData(BAK, copy, shared),))
     return diagnose(inventory(), survey(leaderless(0, wal_data(0)), host, emptied(2)))

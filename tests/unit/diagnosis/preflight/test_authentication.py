@@ -8,9 +8,9 @@ from datetime import timedelta
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from requorum.etcd.tls.clients import ClientCertificate
+from requorum.etcd.tls.pem import certificates_of
 from requorum.hosts.diagnosis.preflight.authentication import check_certificate, check_common_name, denial
-from requorum.hosts.facts.pki.ca import certificates_of
-from requorum.hosts.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
 from tests.unit.builders import conf, healthy, machine, name
 from tests.unit.made_certificates import CONF, NOW, certificate, files, public

@@ -18,11 +18,12 @@ from requorum.hosts.diagnosis.preflight.capacity import (
     check_room_for_snapshot,
     has_alarm,
 )
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.requirements import Disk, Provisions
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.space import SEGMENT
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,

@@ -12,21 +12,21 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.common.problems import Problem
+from requorum.etcd.tls.certificates import CertificateFile, Certificates
 from requorum.hosts import operations
 from requorum.hosts.changes.data_dir import GiveDirectory
 from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.hosts.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
-from requorum.hosts.diagnosis.preflight.space import SEGMENT
 from requorum.hosts.facts import shell
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine import requirements
 from requorum.hosts.facts.machine.requirements import Denied, Disk, Provisions
-from requorum.hosts.facts.pki.certificates import CertificateFile, Certificates
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.procedures.restore.preflight import check_restore_tool
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.space import SEGMENT
 from tests.unit.builders import emptied, healthy, leaderless, machine, stopped
 from tests.unit.made_certificates import certificate
 from tests.unit.pods import POD, container_unit, pod_unit

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash
+from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.diagnosis.preflight.running import check_process, unknown_cause_problem, would_restart_unchanged
 from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.network.peers import Link, Outcome
-from requorum.hosts.facts.pki.certificates import Certificates
 from requorum.hosts.facts.state.service_log import parse_errors
 from tests.unit import builders
 

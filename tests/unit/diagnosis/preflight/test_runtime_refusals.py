@@ -10,8 +10,9 @@ import pytest
 from requorum.hosts.diagnosis.health import check_starts_at_boot
 from requorum.hosts.diagnosis.preflight.hosts import check_host
 from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, RuntimeFacts
+from requorum.run.verdict import Verdict
 from tests.unit.builders import STOPPED, data, emptied, facts, inventory, machine, name, process, survey, unit
 
 

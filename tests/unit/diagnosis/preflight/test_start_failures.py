@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash, Trial, unreadable
+from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.diagnosis.preflight.links import check_links
 from requorum.hosts.diagnosis.preflight.start_failures import check_peer_urls, describe_unusable_data
 from requorum.hosts.diagnosis.preflight.stopped import exit_problem
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.network.peers import Outcome
-from requorum.hosts.facts.pki.certificates import Certificates
 from tests.unit.builders import conf, data, healthy, leaderless, name, names, peer, stopped
 from tests.unit.diagnosis.preflight.test_certificates import host, leaf
 from tests.unit.diagnosis.verdict.test_leaderless import running

@@ -9,11 +9,14 @@ import pytest
 
 from requorum.hosts import operations
 from requorum.hosts.changes.files import RemoveFile
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import FORCED_PATH, Marker
 from requorum.hosts.recovery.run import Run
 from requorum.run.loss import NO_LOSS, SINCE_FORCED
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     THREE,
@@ -214,7 +217,7 @@ def test_unreachable_host_may_have_joined_a_lost_survivor() -> None:
 WITH_A_QUORUM = replace(recovery_marker(), forces=False, members=tuple(f"{node(n):x} {peer(n)}" for n in FIVE))
 
 
-def diagnose_with_reprovisioned_leader(marker: Marker) -> Diagnosis:
+def diagnose_with_reprovisioned_leader(marker: Marker) -> HostDiagnosis:
     """Diagnose hosts 1 to 3 as healthy, host 0 as reprovisioned, and host 4 with a marker whose survivor is host 0."""
     quorum = [facts(n, api=healthy_api(n, members(*FIVE), leader=1)) for n in (1, 2, 3)]
     return diagnose(inventory(5), survey(emptied(0), *quorum, emptied(4, marker=marker)))

@@ -13,11 +13,12 @@ from requorum.hosts.diagnosis.assessment.hosts import BOOTSTRAPPED, OTHER_HISTOR
 from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
 from requorum.hosts.diagnosis.hazards.misplaced_data import COPY_PREFIX
 from requorum.hosts.diagnosis.preflight.stopped import START
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.state.v2_api import V2
 from requorum.inventory.decisions import with_decisions
 from requorum.run.loss import Unread
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,

@@ -11,12 +11,13 @@ import pytest
 from requorum.common.problems import Problem
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.recovery.run import Run
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
     STOPPED,
     THREE,

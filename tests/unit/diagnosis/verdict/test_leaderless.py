@@ -10,7 +10,8 @@ from requorum.common.decisions import Decisions
 from requorum.hosts import operations
 from requorum.hosts.changes.restart import KillHung
 from requorum.hosts.diagnosis.preflight.stopped import exit_key
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.facts.machine.process import parse_open_files
@@ -18,6 +19,7 @@ from requorum.hosts.facts.network.peers import Link, Outcome
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.survey.leaderless import should_have_leader
 from requorum.inventory.decisions import with_decisions
+from requorum.run.verdict import Verdict
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
 from tests.unit.diagnosis.verdict.test_restart import codes, diagnosed, run_for, start_marker
@@ -35,7 +37,7 @@ def after_start(host: HostFacts) -> HostFacts:
     return replace(host, marker=start_marker((exit_key(host), "panic: unknown")))
 
 
-def with_survivor(*hosts: HostFacts, accept_loss: bool = False) -> Diagnosis:
+def with_survivor(*hosts: HostFacts, accept_loss: bool = False) -> HostDiagnosis:
     given = with_decisions(inventory(), Decisions(survivor=name(0), accept_loss=accept_loss))
     return diagnose(given, with_starts(survey(*hosts)))
 

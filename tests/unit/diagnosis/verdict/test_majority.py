@@ -11,11 +11,12 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.means import REPLACE, Means
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.stopped import START
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.wording import salvage_command
 from requorum.hosts.facts.machine.running import RunningEtcd
 from requorum.hosts.operations.marker import marker_for
 from requorum.inventory.decisions import with_decisions
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     THREE,
     conf,

@@ -9,13 +9,17 @@ import pytest
 
 from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
 from requorum.hosts.diagnosis.preflight.stopped import EXITS, START
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import Marker, RepairWork
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.procedures.registry import means_of, uncorrected
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.recovery.run import Run
+from requorum.run.diagnosis import RepairWork
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,
@@ -41,11 +45,11 @@ def run_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> 
     return run
 
 
-def diagnosed(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Diagnosis:
+def diagnosed(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostDiagnosis:
     return run_for(*hosts, lost=lost).current_diagnosis
 
 
-def codes(found: Diagnosis) -> list[str]:
+def codes(found: HostDiagnosis) -> list[str]:
     return [problem.code for problem in found.problems]
 
 

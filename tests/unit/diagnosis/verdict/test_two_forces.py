@@ -7,16 +7,19 @@ from itertools import permutations
 
 import pytest
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts import operations
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.lineage import find_stale_members
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import PATH, Marker, line_of
-from requorum.hosts.facts.state.api import Member
 from requorum.run.loss import SINCE_FORCED
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     THREE,
@@ -72,7 +75,7 @@ R2 = marker_of(SECOND, 0, member(0), rejoined(1), earlier=R1)
 
 def diagnose_emptied_survivor(
     *others: HostFacts | UnreachableHost, marker: Marker = R2, lost: tuple[int, ...] = ()
-) -> Diagnosis:
+) -> HostDiagnosis:
     hosts = (replace(emptied(0, "inactive/dead"), forced_by=marker), *others)
     return diagnose(inventory(len(hosts), lost=lost), survey(*hosts))
 

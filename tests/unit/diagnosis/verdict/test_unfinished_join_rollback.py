@@ -10,7 +10,8 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.lineage import is_rollback_obsolete
 from requorum.hosts.diagnosis.marker import make_marker
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,

@@ -9,10 +9,11 @@ import pytest
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.marker import member_lines
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,

@@ -8,13 +8,15 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import Decisions
+from requorum.etcd.api.responses import Status
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Status
 from requorum.inventory.decisions import with_decisions
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     STOPPED,
@@ -48,7 +50,7 @@ def bootstrapped(n: int) -> HostFacts:
     return stopped(n, data(n, last=(2, 8), commit=8, consistent=3, revision=1, unwritten=True))
 
 
-def refused(found: Diagnosis, verdict: Verdict, *expected: str) -> None:
+def refused(found: HostDiagnosis, verdict: Verdict, *expected: str) -> None:
     assert (found.verdict, found.may_continue, found.acts) == (verdict, False, False)
     for output in expected:
         assert output in text(found)

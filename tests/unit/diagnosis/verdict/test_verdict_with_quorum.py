@@ -9,9 +9,11 @@ import pytest
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.assessment.hosts import Assessment, Standing
 from requorum.hosts.diagnosis.lineage import host_of
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.run.loss import NO_LOSS
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     STOPPED,
     conf,
@@ -42,7 +44,7 @@ from tests.unit.diagnosis.messages import advice, codes, proof
 def test_healthy_when_all_members_respond_and_nothing_is_pending() -> None:
     found = diagnose(inventory(), survey(healthy(0), healthy(1), healthy(2)))
     assert found.loss == "None. The cluster has quorum."
-    assert found == Diagnosis(
+    assert found == HostDiagnosis(
         Verdict.HEALTHY,
         proof=(f"3 of 3 voting members respond to a linearizable read: {', '.join(names(0, 1, 2))}.",),
         survivor=name(0),
@@ -282,7 +284,7 @@ def test_loss_names_an_initial_member_that_never_joined_the_running_cluster() ->
 def test_refusal_derives_proof_and_advice_from_its_problems_once() -> None:
     stop = Problem("emptied-voter-not-stopped", name(1), "It can vote.", "Stop it.")
     start = Problem("members-stopped", "", "Two members are stopped.", "Start them.")
-    found = Diagnosis(Verdict.LOST, ("No quorum.",))
+    found = HostDiagnosis(Verdict.LOST, ("No quorum.",))
     assert found.refused([]) == found
     refused = found.refused([start, start]).refused([stop, start], first=True)
     assert (refused.may_continue, refused.acts, refused.problems) == (False, False, (stop, start))

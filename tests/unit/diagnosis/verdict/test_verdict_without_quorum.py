@@ -8,13 +8,15 @@ from functools import partial
 
 import pytest
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.state.api import Member
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.run.loss import Unread
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     THREE,

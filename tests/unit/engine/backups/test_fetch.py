@@ -18,7 +18,7 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import BackupVerified, ChangeEnded, Noted, StepEnded
 from requorum.audit.report.builder import build_report
 from requorum.hosts.changes.backup import CopyTree
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.hosts.changes.model import HostModel
 from requorum.hosts.operations.backup import Copy
 from requorum.hosts.plugin.fetching import finish_fetching
 from requorum.hosts.recovery.backups import fetch as backup_fetch
@@ -30,7 +30,8 @@ from requorum.hosts.recovery.backups.fetch import (
     finish_fetches,
     temporary_space_notes,
 )
-from requorum.run.executor import ChangeStoppedError, Executor, Model
+from requorum.run.executor import ChangeStoppedError, Executor
+from requorum.run.verdict import Verdict
 from tests.unit.builders import healthy, name
 from tests.unit.local_shell import LocalShell
 from tests.unit.remote.loopback_sshd import becomes_true
@@ -74,7 +75,7 @@ class World:
             current_diagnosis=SimpleNamespace(verdict=verdict, survivor=HOST, to_start=()), hosts=lambda role: (HOST,),
         )  # fmt: skip
 
-    def executor(self, run: Any, model: Model | None = None) -> Executor:
+    def executor(self, run: Any, model: HostModel | None = None) -> Executor:
         return Executor({HOST: self.host}, run.journal, run.step, model=model, alive=lambda: True)
 
     def copy(self, run: Any, position: str = "2.9", content: str = "data") -> Path:
@@ -140,7 +141,7 @@ def test_the_inventory_decides_when(world: World, fetch: object, at_once: int, i
 def test_a_plan_lists_the_fetch_and_transfers_nothing(world: World) -> None:
     run = world.run()
     place = world.copy(run)
-    finish_fetches(world.executor(run, Model({HOST: healthy(0)})), run)
+    finish_fetches(world.executor(run, HostModel({HOST: healthy(0)})), run)
     assert [(one.result, one.shown) for one in records(run, ChangeEnded)] == [
         ("planned", f"fetch {place} to {ARCHIVE}")
     ]

@@ -12,9 +12,9 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import StoreMeasured
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.bump import parse_forced_copy
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.recovery.fixtures.cluster import Cluster
@@ -24,6 +24,8 @@ from requorum.hosts.survey.comparisons import survivor as verify_survivor
 from requorum.hosts.survey.comparisons.survivor import compare_with_backup
 from requorum.offline.backups.key_store import KeyValue
 from requorum.remote import UnexpectedOutputError
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,

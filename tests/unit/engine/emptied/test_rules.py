@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.hosts.changes.guard import StartGuard
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts import cluster_addresses
 from requorum.hosts.facts.without_member import EmptiedHost
 from requorum.hosts.launchers.discovery import emptied as discovery
@@ -21,6 +21,7 @@ from requorum.hosts.procedures import emptied
 from requorum.hosts.recovery.joins import emptied as joiners
 from requorum.inventory.model import Launching
 from requorum.plugin.steps.definition import ATTRIBUTE
+from requorum.run.verdict import Verdict
 from runbook import test_emptied_hosts as steps
 from tests.unit.builders import inventory, leaderless, name, names, peer, survey
 

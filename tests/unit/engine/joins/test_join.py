@@ -9,13 +9,14 @@ from typing import cast
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
-from requorum.hosts.facts.state.api import LIST_COMMAND, STATUS_COMMAND, Api, Hash, Status
+from requorum.etcd.api.responses import Api, Hash, Status
+from requorum.hosts.facts.state.api import LIST_COMMAND, STATUS_COMMAND
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.joins.join import Learner
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.hashes import COMPACTED, CompactedError
 from requorum.remote import UnexpectedOutputError
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
 

@@ -8,8 +8,8 @@ from typing import cast
 
 import pytest
 
+from requorum.etcd.api.responses import Member
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.api import Member
 from requorum.hosts.procedures.histories import HistoryRepair
 from requorum.hosts.recovery.run import Run
 from tests.unit.builders import client, emptied, healthy, member, name

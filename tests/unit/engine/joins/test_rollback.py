@@ -9,11 +9,11 @@ from typing import cast
 
 import pytest
 
+from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.marker import Marker
-from requorum.hosts.facts.state.api import Member, MemberList
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.joins.join import dropped_voter, more_voters
 from requorum.hosts.recovery.run import Run

@@ -7,8 +7,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
+from requorum.etcd.api.client import PROBE
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.shell import PROBE
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.joins.stale_members import compare_stale_member
 from requorum.offline.backups.key_store import KeyValue

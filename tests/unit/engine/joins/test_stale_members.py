@@ -12,8 +12,8 @@ from typing import cast
 import pytest
 
 from requorum.hosts.diagnosis.unreachable import likely_urls
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.joins import stale_members
 from requorum.hosts.recovery.joins.stale_members import (
@@ -27,6 +27,8 @@ from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, foreign
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.remote import ConnectionLostError, Remote, RemoteError, UnreachableError
 from requorum.remote.dialler import Dialler
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.hanging_up import hanging_up
 from tests.unit import builders
 from tests.unit.builders import (
@@ -46,8 +48,8 @@ from tests.unit.builders import (
 )
 from tests.unit.local_shell import LocalShell
 
-RESTARTABLE = Diagnosis(Verdict.RESTARTABLE, (), ("etcd-0: systemctl start etcd",), may_continue=False)
-STILL_LOST = Diagnosis(Verdict.LOST, (), survivor=name(0))
+RESTARTABLE = HostDiagnosis(Verdict.RESTARTABLE, (), ("etcd-0: systemctl start etcd",), may_continue=False)
+STILL_LOST = HostDiagnosis(Verdict.LOST, (), survivor=name(0))
 
 
 def closed() -> int:
@@ -62,7 +64,7 @@ def cluster(
     peer_port: int,
     *,
     ssh: int | None = None,
-    now: Diagnosis = RESTARTABLE,
+    now: HostDiagnosis = RESTARTABLE,
     unreachable: bool = True,
     read: type[RemoteError] = UnreachableError,
 ) -> Cluster:
@@ -195,7 +197,7 @@ def test_an_open_etcd_port_is_seen_from_the_control_node_and_other_hosts() -> No
 @pytest.mark.parametrize("verdict", [Verdict.LOST, Verdict.UNFINISHED])
 def test_the_problem_depends_on_the_new_verdict(verdict: Verdict) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        now = STILL_LOST if verdict is Verdict.LOST else Diagnosis(verdict, ("The cluster has quorum.",))
+        now = STILL_LOST if verdict is Verdict.LOST else HostDiagnosis(verdict, ("The cluster has quorum.",))
         [problem] = check_none_returned(cluster(server.getsockname()[1], now=now))
     assert (problem.code, problem.summary.splitlines()[-1]) == (
         ("host-returned", "Quorum is still lost.")
@@ -220,7 +222,7 @@ def test_the_problem_depends_on_the_new_verdict(verdict: Verdict) -> None:
     ids=["mounted", "newer than the survivor", "created by an emptied etcd", "no WAL", "nothing"],
 )
 def test_data_that_returns_to_a_fenced_host(
-    tmp_path: Path, file: str, now: Diagnosis, expected: list[tuple[str, str]]
+    tmp_path: Path, file: str, now: HostDiagnosis, expected: list[tuple[str, str]]
 ) -> None:
     """This can happen while the WAL commit is tested on a copy, which may take minutes."""
     (tmp_path / "member/wal").mkdir(parents=True)

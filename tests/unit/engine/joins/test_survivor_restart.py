@@ -11,14 +11,16 @@ import pytest
 from requorum.etcd.config.unit_force import ENVIRONMENT
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.diagnosis.preflight.capacity import LARGE_BYTES
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.operations.etcd import force_new_cluster
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.joins.join import is_restarted_later
 from requorum.hosts.recovery.roles import Role, can_restart_last
 from requorum.hosts.recovery.run import Run
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     emptied,

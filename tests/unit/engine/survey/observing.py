@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 from requorum.hosts.launchers.discovery.observation import Started, observe
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
+from requorum.remote.probes.files import Files
 from tests.unit.local_shell import LocalShell
 
 

@@ -15,8 +15,9 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from requorum.etcd.storage.auth_store import AuthStore, User
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.pki.ca import public_pem
+from requorum.etcd.tls.pem import public_pem
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.state import login
 from requorum.hosts.facts.state.api import STATUS_COMMAND
 from requorum.hosts.facts.state.v2_api import V2
@@ -28,6 +29,7 @@ from requorum.hosts.survey.authentication import LoginCheck
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError
 from requorum.remote.credentials import Secret
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, machine, name, survey
 from tests.unit.engine.joins.test_join import Etcd, lacks
 from tests.unit.local_shell import Said
@@ -85,7 +87,7 @@ def check(
     }
     secret = Secret(password) if auth and auth.password_source else None
     remotes = {name(n): FakeRemote(name(n), common_names[n], secret, days_left) for n in (0, 1)}
-    diagnosis = Diagnosis(Verdict.LOST, (), survivor=name(0), members=(name(0),), joiners=(name(1),))
+    diagnosis = HostDiagnosis(Verdict.LOST, (), survivor=name(0), members=(name(0),), joiners=(name(1),))
     is_enabled, problems = LoginCheck(auth, remotes, hosts, diagnosis).run()  # type: ignore[arg-type]
     assert problems or is_enabled == (store is not None)
     return [(problem.code, problem.host) for problem in problems]

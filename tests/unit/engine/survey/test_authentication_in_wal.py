@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.survey.authentication import LoginCheck
+from requorum.run.verdict import Verdict
 from tests.fuzz import seeds
 from tests.tail import tail_host
 from tests.unit.builders import conf, stopped
@@ -39,7 +40,7 @@ def test_authentication_that_only_the_wal_enables_is_noticed(tmp_path: Path, una
     shell = LocalShell()
     facts = replace(stopped(0), conf=conf(0, ETCD_DATA_DIR=str(tmp_path)))
     facts = replace(facts, data=tail_host.read(shell, facts))
-    diagnosis = Diagnosis(Verdict.LOST, (), survivor=facts.name, members=(facts.name,))
+    diagnosis = HostDiagnosis(Verdict.LOST, (), survivor=facts.name, members=(facts.name,))
 
     is_enabled, _ = LoginCheck(None, {facts.name: shell}, {facts.name: facts}, diagnosis).run()
 

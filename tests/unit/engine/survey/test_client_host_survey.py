@@ -10,9 +10,9 @@ import pytest
 
 from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.facts.client_host import COMMAND, ClientHostFacts, ClientMachine, parse
-from requorum.hosts.facts.host import UnreachableHost
 from requorum.hosts.survey.surveyor import ClientHostSurveyor
 from requorum.remote import Output, RemoteError, UnexpectedOutputError, UnreachableError
+from requorum.run.unknown import UnreachableHost
 from tests.unit.diagnosis.test_client_hosts import M0, NODE, apart
 
 

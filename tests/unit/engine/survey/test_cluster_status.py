@@ -10,9 +10,10 @@ import pytest
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.cluster_status import cluster_status
 from requorum.plugin.fleet.entries import Entry, Findings
 from requorum.plugin.fleet.output import summary
-from requorum.run.cluster_status import ClusterStatus, cluster_status
+from requorum.run.cluster_status import ClusterStatus
 from tests.unit.builders import conf, healthy, inventory, members, stopped, survey
 from tests.unit.made_certificates import CA, NOW, certificate, files
 

@@ -14,13 +14,15 @@ import pytest
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.changes.files import WriteFile
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.hosts.facts.host import FactName, HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.facts.host import FactName, HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.survey.surveyor import Surveyor, foreign_urls
 from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError, UnexpectedOutputError
 from requorum.remote.result import as_text
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,

@@ -14,8 +14,8 @@ from requorum.hosts.launchers.containers.docker import FORCE, FORCE_LABEL, LABEL
 from requorum.hosts.launchers.facts import compose_settings, discovery
 from requorum.hosts.launchers.facts import resolve as deployment
 from requorum.hosts.launchers.facts.compose_settings import like_peers
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.remote.probes.files import Files
 from tests.unit.facts.deployment.test_compose_settings import reported
 
 PROJECT = Project("db", "etcd1", "/srv/db", ("/srv/db/compose.yaml",))

@@ -10,7 +10,6 @@ import pytest
 
 from requorum.etcd.config.manifest import with_force
 from requorum.hosts.changes.backup import CopyConfiguration
-from requorum.hosts.changes.base import Change
 from requorum.hosts.changes.files import RestoreFile
 from requorum.hosts.changes.settings import EditSettings
 from requorum.hosts.facts.machine.process import IS_RUNNING
@@ -21,6 +20,7 @@ from requorum.hosts.launchers.facts.runtime import KUBELET, LOG, TOOL, RuntimeFa
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from requorum.hosts.launchers.runtimes.static_pod.kubelet import set_force
+from requorum.run.change import Change
 from tests.unit import builders as b
 from tests.unit.builders import with_advisor
 from tests.unit.etcd.units import unit

@@ -12,7 +12,7 @@ import pytest
 
 from requorum.etcd.config.model import Launch, variable_of
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, process_with_detached_files
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import OpenFile
 from requorum.hosts.launchers.containers.manifest import ManifestError
@@ -20,6 +20,7 @@ from requorum.hosts.launchers.containers.mounts import remapped_directories
 from requorum.hosts.launchers.facts.runtime import MANIFEST
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from requorum.hosts.survey.surveyor import Surveyor
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     conf,
     data,

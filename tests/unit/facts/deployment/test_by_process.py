@@ -16,8 +16,8 @@ from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.observed import RECORD
 from requorum.hosts.launchers.facts.supervisord import _quote_for_shell
 from requorum.hosts.procedures.companions import describe_companions
-from requorum.hosts.procedures.consequences import NOT_BINDING
 from requorum.inventory.model import Launching
+from requorum.run.description import NOT_BINDING
 from tests.unit.etcd.units import unit
 from tests.unit.facts.deployment.test_discovery import SYSTEM
 from tests.unit.facts.deployment.test_launchers import SETTINGS, SUPERVISOR

@@ -10,7 +10,7 @@ import pytest
 from requorum.etcd.config.compose.project import Created, Project
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts.compose_members import check_single_member
-from requorum.hosts.launchers.facts.config_files import Files
+from requorum.remote.probes.files import Files
 from tests.unit.facts.deployment.test_foreign import service
 
 

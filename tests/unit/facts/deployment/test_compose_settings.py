@@ -15,8 +15,8 @@ from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Port
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
-from requorum.hosts.launchers.facts.config_files import Files
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.remote.probes.files import Files, parse_files
 from requorum.remote.recording import recorded_output
 
 PROJECT = Project("kv", "etcd", "/kv", ("/kv/compose.yaml",))
@@ -220,5 +220,5 @@ def test_compose_must_confirm_an_edit() -> None:
 def test_answers_are_not_recorded() -> None:
     command = config_files.command([], "answer compose s3cret")
     output = subprocess.run(["bash", "-c", command], capture_output=True, text=True, check=True).stdout
-    assert config_files.parse(output).answers == {"compose": "s3cret"}
+    assert parse_files(output).answers == {"compose": "s3cret"}
     assert recorded_output(command, output) == ""

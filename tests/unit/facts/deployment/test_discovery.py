@@ -16,6 +16,7 @@ from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.resolve import Deployment, interpret
 from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOL
 from requorum.remote import RemoteError
+from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import recorded_output
 from tests.unit.etcd.units import CONF, DEBIAN, DEFAULT, ENV, LAYOUTS, OWN, VENDOR, flags, parsed, unit, variables
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
@@ -242,7 +243,7 @@ def test_unit_that_cannot_be_interpreted_is_reported_rather_than_skipped(host: F
 def test_file_that_only_root_may_read_asks_for_sudo(host: FakeSystemdHost) -> None:
     host.write({VENDOR: DEBIAN})
     found = discovery.parse(host.batch({"": discovery.command()})[""].stdout)
-    denied = config_files.parse(f"unreadable={DEFAULT}: Permission denied\n")
+    denied = parse_files(f"unreadable={DEFAULT}: Permission denied\n")
     with pytest.raises(DiscoveryError, match=rf"(?s){DEFAULT} cannot be read: Permission denied.*sudo: true"):
         interpret("h", replace(found, files=found.files | denied))
 

@@ -13,9 +13,9 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum.etcd.config.env_file import PATH
+from requorum.etcd.tls.certificates import RENAME_CA_SETTINGS, Certificates
 from requorum.hosts.facts.pki import certificate_requests, certificates
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
-from requorum.hosts.facts.pki.certificates import RENAME_CA_SETTINGS
 from tests.unit.builders import conf, name, parse_conf
 from tests.unit.local_shell import LocalShell
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files
@@ -105,7 +105,7 @@ def of_member(
     variables = {key: path for key, path in CONF.items() if key not in without}
     urls = {"ETCD_ADVERTISE_CLIENT_URLS": client_url, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
     member_files = files(certificate("leaf", "ca", names)).files
-    found = certificates.Certificates(tuple(f for f in member_files if HTTPS.spell(f.setting) in variables))
+    found = Certificates(tuple(f for f in member_files if HTTPS.spell(f.setting) in variables))
     return [str(one) for one in found.problems(conf(0, **variables, **urls, **more), NOW)]
 
 
@@ -159,9 +159,7 @@ PEERS = [key for key in CONF if "PEER" in key]
 def test_a_member_that_would_refuse_its_own_host() -> None:
     """If this were found only after the forced start, the result could not be verified."""
     serving = certificate("leaf", "ca", ["10.0.0.10"], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
-    member_files = certificates.Certificates(
-        tuple(f for f in files(serving).files if not f.setting.startswith("peer-"))
-    )
+    member_files = Certificates(tuple(f for f in files(serving).files if not f.setting.startswith("peer-")))
     plain = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", **CONF)
     (problem,) = member_files.problems(plain, NOW)
     assert "queries this member with /etc/etcd/server.crt (ETCD_CERT_FILE)" in problem.summary
@@ -173,12 +171,12 @@ def test_a_member_that_would_refuse_its_own_host() -> None:
     two = [replace(f, pem=OTHER) if f.setting == "peer-trusted-ca-file" else f for f in files(serving).files]
     own = certificate("leaf", "other", ["10.0.0.10"])
     two = [replace(f, pem=own) if f.setting == "peer-cert-file" else f for f in two]
-    (problem,) = certificates.Certificates(tuple(two)).problems(HTTPS, NOW)
+    (problem,) = Certificates(tuple(two)).problems(HTTPS, NOW)
     assert (problem.code, "/etc/etcd/server.crt" in problem.summary) == ("certificate-usage", True)
     assert problem.remedy.startswith("Name a client certificate in the inventory")
     both = certificate("leaf", "ca", ["10.0.0.10"])
     two = [replace(f, pem=both) if f.setting == "cert-file" else f for f in two]
-    assert certificates.Certificates(tuple(two)).problems(HTTPS, NOW) == []
+    assert Certificates(tuple(two)).problems(HTTPS, NOW) == []
 
 
 EXPIRED_CA = certificate("ca", begins=NOW - timedelta(days=3), days=1)
@@ -214,7 +212,7 @@ def test_replaced_and_expired_ca_is_not_reported() -> None:
 def test_auto_tls_needs_no_certificate_files() -> None:
     def codes(text: str) -> list[str]:
         urls = "ETCD_ADVERTISE_CLIENT_URLS=https://a:2379\nETCD_INITIAL_ADVERTISE_PEER_URLS=https://a:2380\n"
-        return [problem.code for problem in certificates.Certificates(()).problems(parse_conf(urls + text), NOW)]
+        return [problem.code for problem in Certificates(()).problems(parse_conf(urls + text), NOW)]
 
     assert codes("ETCD_AUTO_TLS=true\nETCD_PEER_AUTO_TLS=true\n") == []
     assert codes("ETCD_PEER_AUTO_TLS=true\n") == ["certificate-setting-missing"]

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
-from requorum.hosts.facts.pki.certificates import CertificateFile, Certificates, trust_mismatch
+from requorum.etcd.tls.certificates import CertificateFile, Certificates, trust_mismatch
 
 NOW = datetime.now(timezone.utc)
 KEYS = {name: generate_private_key(SECP256R1()) for name in ("ca", "other", "m")}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash
-from requorum.hosts.facts.state.service_log import parse_copy_crash, parse_crash
+from requorum.offline.logs.errors import parse_copy_crash, parse_crash
 
 AT = 1_700_000_000
 JOURNAL, POD = "2023-11-14T22:13:20+0000 etcd-2 etcd[71]: ", "2023-11-14T22:13:20.123456789Z "

@@ -11,7 +11,8 @@ import pytest
 from requorum.hosts.clients.ansible import edits as ansible_edits
 from requorum.hosts.clients.ansible.facts import AnsibleFile, Original, parse_record
 from requorum.hosts.clients.ansible.inventory import Inventory
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.run.verdict import Verdict
 from tests.unit.builders import emptied, healthy, inventory, member, members, name, names, survey, unreachable
 
 OURS = inventory()

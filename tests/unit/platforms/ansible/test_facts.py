@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.clients.ansible.changes import CopyLocalFile, EditLocalFile
 from requorum.hosts.clients.ansible.facts import RECORD_NAME, Original, read
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
+from requorum.run.change import ChangeFailedError
 
 TEXT = b"# \xe9\n[etcd]\r\na ansible_ssh_pass=hush\nb\n"
 

@@ -8,15 +8,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.hosts.changes import Change
+from requorum.hosts.changes.model import HostModel
 from requorum.hosts.clients.ansible.facts import RECORD_NAME, Original, read
 from requorum.hosts.clients.ansible.fixture import AnsibleGroup
 from requorum.hosts.clients.registry import platforms_for
-from requorum.hosts.diagnosis.rollback import RollbackPlan
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.recovery.run import Run, new_run
 from requorum.remote import UnexpectedOutputError
-from requorum.run.executor import ChangeStoppedError, Model
+from requorum.run.change import Change
+from requorum.run.executor import ChangeStoppedError
+from requorum.run.verdict import Verdict
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey
 from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 
@@ -123,7 +125,7 @@ def test_interrupted_abort(machine: Machine, applied: int, undone: int) -> None:
     apply(run, [*group.back_up(), *group.remove_hosts()][:applied])
     for last in (False, True):
         run, group = machine.start_run()
-        run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r1", name(0), "ada@desk", names(0)))
+        run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r1", name(0), "ada@desk", names(0)))
         assert group.rollback_obstacles() == []
         apply(run, group.roll_back() if last else group.roll_back()[:undone])
     assert group.still_out_after_rollback() == []
@@ -138,7 +140,7 @@ def test_abort_removes_the_temporary_file_of_an_interrupted_edit(machine: Machin
     left = machine.hosts.with_name(".hosts.requorum.new-a1B2c3")
     left.write_bytes(BEFORE)
     run, group = machine.start_run()
-    run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r1", name(0), "ada@desk", names(0)))
+    run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r1", name(0), "ada@desk", names(0)))
     apply(run, group.roll_back())
     assert not left.exists()
     assert machine.hosts.read_bytes() == BEFORE
@@ -154,7 +156,7 @@ def test_abort_of_a_later_recovery_keeps_earlier_removals(machine: Machine) -> N
     assert machine.hosts.read_bytes() == ALONE
     for applied in (1, 2, 2):  # interrupted after the edit, then again before the markers are removed
         run, group = machine.start_run()
-        run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r3", name(0), "ada@desk", names(0)))
+        run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r3", name(0), "ada@desk", names(0)))
         apply(run, group.roll_back()[:applied])
         assert machine.hosts.read_bytes() == before
         assert machine.record.exists()
@@ -163,7 +165,7 @@ def test_abort_of_a_later_recovery_keeps_earlier_removals(machine: Machine) -> N
 def test_abort_of_another_recovery_changes_nothing(machine: Machine) -> None:
     remove_hosts(machine)
     run, group = machine.start_run()
-    run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r9", name(0), "ada@desk", names(0)))
+    run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r9", name(0), "ada@desk", names(0)))
     assert group.roll_back() == []
 
 
@@ -211,7 +213,7 @@ def test_file_left_to_the_operator_is_not_changed(machine: Machine) -> None:
 
 def test_plan_writes_nothing(machine: Machine) -> None:
     run, group = machine.start_run()
-    run.model = Model({})
+    run.model = HostModel({})
     out = group.remove_hosts()
     apply(run, [*group.back_up(), *out])
     assert group.now.text.encode() == ALONE
@@ -226,7 +228,7 @@ def test_abort_is_refused_if_the_record_is_unreadable(machine: Machine) -> None:
     remove_hosts(machine)
     machine.record.write_text("{}")
     run, _ = machine.start_run()
-    run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r1", name(0), "ada@desk", names(0)))
+    run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r1", name(0), "ada@desk", names(0)))
     [problem] = run.client_rollback_obstacles()
     assert problem.code == "ansible-not-restorable"
     assert RECORD_NAME in problem.summary
@@ -264,7 +266,7 @@ def test_abort_restores_a_replacement_host(machine: Machine) -> None:
     apply(run, [*group.back_up(), *group.remove_hosts()])
     assert machine.hosts.read_bytes() == ALONE
     run, group = machine.start_run()
-    run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r3", name(0), "ada@desk", names(0)))
+    run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r3", name(0), "ada@desk", names(0)))
     apply(run, group.roll_back())
     assert machine.hosts.read_bytes() == found
 
@@ -278,7 +280,7 @@ def test_abort_restores_a_host_that_was_added_back_by_hand(machine: Machine) -> 
     apply(run, [*group.back_up(), *group.remove_hosts()])
     assert machine.hosts.read_bytes() == ALONE
     run, group = machine.start_run()
-    run.diagnosis = run.current_diagnosis.with_plan(RollbackPlan("r2", name(0), "ada@desk", names(0)))
+    run.diagnosis = run.current_diagnosis.with_plan(HostRollbackPlan("r2", name(0), "ada@desk", names(0)))
     apply(run, group.roll_back())
     assert machine.hosts.read_bytes() == found
 

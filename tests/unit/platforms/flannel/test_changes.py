@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.clients.flannel import config
 from requorum.hosts.clients.flannel.changes import RestartFlannel
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said, stand_in
 

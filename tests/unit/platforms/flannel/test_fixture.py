@@ -14,10 +14,11 @@ from requorum.hosts.clients.flannel.facts import NO_API, NO_NETWORK, PROCESS, SE
 from requorum.hosts.clients.flannel.platform import FlannelPlatform
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import AnyFacts, with_clients
-from requorum.hosts.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import Kind, RuntimeFacts
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.run import Run
+from requorum.run.unknown import MissingFactError, UnreachableHost
 from tests.unit.builders import (
     healthy,
     inventory,

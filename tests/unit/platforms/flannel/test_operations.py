@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.hosts.clients.flannel import config
 from requorum.hosts.clients.flannel import facts as flannel_facts
@@ -37,13 +36,16 @@ from requorum.hosts.clients.flannel.operations import (
 from requorum.hosts.diagnosis import endpoints
 from requorum.hosts.diagnosis.client_hosts import check_not_edited_externally
 from requorum.hosts.diagnosis.health import check_no_leftovers
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import rollback_actions
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.describe import describe_host
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
+from requorum.run.verdict import Verdict
 from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 

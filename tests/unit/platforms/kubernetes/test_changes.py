@@ -8,7 +8,6 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.clients.kubernetes import facts
 from requorum.hosts.clients.kubernetes.changes import (
     EditServers,
@@ -21,6 +20,7 @@ from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS
 from requorum.hosts.clients.openshift.facts import COMMAND as OPENSHIFT
 from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
 from requorum.remote.recording import recorded_output
+from requorum.run.change import ChangeFailedError
 from tests.unit.local_shell import stand_in
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 

@@ -8,20 +8,22 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.kubernetes import manifest
 from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost
 from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 from requorum.hosts.clients.kubernetes.platform import KubernetesPlatform
 from requorum.hosts.diagnosis.client_hosts import ClientSurvey, client_differences
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import ClientHostFacts, with_clients
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import RepairWork
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.coverage import unreadable_hosts
+from requorum.run.change import Change
+from requorum.run.diagnosis import RepairWork
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     client,
     emptied,

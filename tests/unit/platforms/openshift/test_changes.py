@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from lab import pods
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.clients.openshift import api as master_api
 from requorum.hosts.clients.openshift import facts as openshift_facts
 from requorum.hosts.clients.openshift.changes import RestartMaster
 from requorum.hosts.clients.openshift.fixture import MISSED, RENEW_SDN
 from requorum.hosts.launchers.facts.runtime import PODS
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said, stand_in
 

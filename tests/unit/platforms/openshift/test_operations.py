@@ -9,7 +9,6 @@ from typing import ClassVar
 
 import pytest
 
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.base import ChangeSequence, ClientChange
 from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.hosts.clients.endpoint_list import SaveOriginal
@@ -25,15 +24,18 @@ from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.diagnosis import endpoints
 from requorum.hosts.diagnosis.client_hosts import check_not_edited_externally
 from requorum.hosts.diagnosis.health import check_no_leftovers
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, MissingFactError, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import ASIDE
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import rollback_actions
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import HostGroup, Inventory, PlainHost
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError, UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     emptied,
     healthy,

@@ -10,13 +10,14 @@ import pytest
 from requorum.hosts.clients.flannel.fixture import FlannelHosts
 from requorum.hosts.clients.openshift.addons import AddonEndpoints
 from requorum.hosts.clients.openshift.fixture import Masters
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin.full_disks import _paths
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.plugin.outcome import outcome
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
 from requorum.remote import Output
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import name, names
 from tests.unit.diagnosis.test_client_hosts import (
     LOST,

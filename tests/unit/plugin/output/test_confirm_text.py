@@ -17,7 +17,7 @@ from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.procedures import inspection
 from requorum.hosts.recovery.run import Run
@@ -26,6 +26,7 @@ from requorum.plugin.output import confirm
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
 from requorum.remote.lock import HostLock
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
     THREE,
     data,

@@ -19,7 +19,7 @@ from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.diagnosis.restores import RestorePlan
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.restore.procedure import RestoreProcedure
 from requorum.hosts.procedures.restore.rules import diagnose_restore
@@ -32,6 +32,7 @@ from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.survey import describe_survey
 from requorum.plugin.plans.basis import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import THREE, emptied, healthy, inventory, members, name, survey, unreachable
 
 SNAPSHOT = Snapshot("/b/snapshot.db", 2_500_000, "ab" * 32, revision=7, key_count=1200)

@@ -8,12 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin.survey import describe_wait, members_table
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.surveyor import PendingRead
 from requorum.remote.lock import HostLock
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,
@@ -70,5 +73,5 @@ def test_an_election_and_another_run_are_named(tmp_path: Path) -> None:
     lock = HostLock("aaa 7 9 2026-11-05T03:00:00Z r0 bob@desk", alive=True, busy=False)
     run = surveyed(tmp_path, replace(healthy(0), lock=lock), healthy(1), healthy(2))
     assert describe_wait(run, 100.0, 103.0) == [f"for another run to unlock {name(0)} (3 s so far)"]
-    run.diagnosis = Diagnosis(Verdict.RESTARTABLE, (), settling=True)
+    run.diagnosis = HostDiagnosis(Verdict.RESTARTABLE, (), settling=True)
     assert describe_wait(run, 100.0, 103.0) == ["for the members to elect a leader (3 s so far)"]

@@ -14,10 +14,11 @@ import pytest
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.journal.records import WaitBegan
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.wording import LogAdvice
+from requorum.common.wording import LogAdvice
 from requorum.hosts.facts.state import ending
 from requorum.hosts.facts.state.service_log import ERRORS_COMMAND
 from requorum.hosts.plugin import full_disks
+from requorum.hosts.plugin.waiting import wait_for_members, wait_until_healthy
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps import waiting
 from requorum.plugin.steps.failure import StepFailedError
@@ -161,7 +162,7 @@ def test_the_wait_for_a_member_follows_its_progress(
 
     surveyed = SimpleNamespace(conf=SimpleNamespace(snap_dir=str(snap)))
     with nullcontext() if polls == healthy_at else pytest.raises(AssertionError):
-        waiting.wait_until_healthy(SimpleNamespace(name="a", is_healthy=is_healthy, surveyed=surveyed), timeout=1e-9)
+        wait_until_healthy(SimpleNamespace(name="a", is_healthy=is_healthy, surveyed=surveyed), timeout=1e-9)
     assert len(seen) == polls
 
 
@@ -170,7 +171,8 @@ def test_only_an_unready_member_extends_the_wait_for_members(run, monkeypatch, i
     slow, revisions = run.inventory.host_names[0], iter(range(1000))
     monkeypatch.setattr(waiting, "FIRST_INTERVAL", 0)
     monkeypatch.setattr(
-        waiting, "read_catch_up", lambda _, name: (next(revisions) if is_catching_up or name != slow else 1,)
+        "requorum.hosts.plugin.waiting.read_catch_up",
+        lambda _, name: (next(revisions) if is_catching_up or name != slow else 1,),
     )
     with nullcontext() if is_catching_up else pytest.raises(AssertionError, match=slow):
-        waiting.wait_for_members(SimpleNamespace(member=str), iter([*[[slow]] * 5, []]).__next__, timeout=1e-9)
+        wait_for_members(SimpleNamespace(member=str), iter([*[[slow]] * 5, []]).__next__, timeout=1e-9)

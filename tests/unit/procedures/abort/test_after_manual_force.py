@@ -10,7 +10,7 @@ import pytest
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.log import ConfChange
 from requorum.hosts.diagnosis.marker import member_lines
-from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback
@@ -19,7 +19,7 @@ from tests.unit.builders import data, inventory, leaderless, members, name, node
 BEGUN = replace(recovery_marker(), members=member_lines(leaderless(0)))
 
 
-def plan_for(second: HostFacts) -> RollbackPlan:
+def plan_for(second: HostFacts) -> HostRollbackPlan:
     """Plan the rollback of a recovery that has stopped its survivor and fenced the third host, which has its data."""
     now = (stopped(0), second, stopped(2, fenced=True))
     return plan_rollback(

@@ -10,10 +10,10 @@ from requorum.hosts.diagnosis.assessment.histories import identity
 from requorum.hosts.diagnosis.assessment.means import HISTORIES
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.facts.bump import aside_id, staging_id
-from requorum.hosts.facts.marker import RepairWork
 from requorum.hosts.facts.restore import STAGING_PREFIX, Stage
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.run.diagnosis import RepairWork
 from tests.unit.builders import (
     conf,
     data,

@@ -9,18 +9,19 @@ from dataclasses import replace
 import pytest
 
 from requorum.hosts import operations
-from requorum.hosts.changes import Change
 from requorum.hosts.clients.flannel import config as flanneld_conf
 from requorum.hosts.clients.flannel.facts import Flannel
 from requorum.hosts.clients.openshift import config as master_config
 from requorum.hosts.clients.openshift.facts import COMPONENTS, Master
 from requorum.hosts.diagnosis.marker import member_lines
-from requorum.hosts.diagnosis.rollback import RollbackPlan
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 from requorum.hosts.facts import marker as markers
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.run.change import Change
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
     healthy,
     inventory,
@@ -44,7 +45,7 @@ def marked(now: HostFacts, before: HostFacts, *, removed: bool = False) -> HostF
     return replace(now, marker=marker_for(before, BEGUN, removed=removed))
 
 
-def plan_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> RollbackPlan:
+def plan_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostRollbackPlan:
     return plan_rollback(inventory(len(hosts), lost=lost), survey(*hosts))
 
 

@@ -13,9 +13,9 @@ from requorum.hosts.changes.data_dir import MoveBack
 from requorum.hosts.changes.files import RemoveFile, RestoreFile
 from requorum.hosts.changes.service import ReloadUnits, RunEtcd
 from requorum.hosts.diagnosis.marker import member_lines
-from requorum.hosts.diagnosis.rollback import RollbackPlan, is_marker_lost
+from requorum.hosts.diagnosis.rollback import HostRollbackPlan, is_marker_lost
 from requorum.hosts.facts import marker as markers
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.launchers.facts.container_engine import moved_tag
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
@@ -23,6 +23,7 @@ from requorum.hosts.launchers.facts.service import FENCE, FORCE
 from requorum.hosts.launchers.runtimes.container import Container
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback, rollback_actions
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
     STARTING,
     STOPPED,
@@ -66,11 +67,11 @@ SURVIVOR = marked(edited(stopped(0)), leaderless(0))
 OTHERS = [marked(emptied(n, STOPPED, fenced=True), emptied(n)) for n in (1, 2)]
 
 
-def plan_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> RollbackPlan:
+def plan_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostRollbackPlan:
     return plan_rollback(inventory(len(hosts), lost=lost), survey(*hosts))
 
 
-def codes(plan: RollbackPlan) -> list[tuple[str, str]]:
+def codes(plan: HostRollbackPlan) -> list[tuple[str, str]]:
     return [(problem.code, problem.host) for problem in plan.problems]
 
 

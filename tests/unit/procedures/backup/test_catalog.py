@@ -14,14 +14,15 @@ import pytest
 
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.restores import RestorePlan
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load
 from requorum.offline.backups.catalog import Pruned, prune
 from requorum.offline.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.run.backup.newest import inspect_newest_backup
-from requorum.run.snapshots.search import suggest_snapshots
 from tests.unit import builders
 from tests.unit.builders import emptied, healthy, survey
 from tests.unit.facts.samples import Sample
@@ -147,7 +148,7 @@ def write(path: Path, content: bytes, hours: float) -> Path:
     return path
 
 
-def suggested(tmp_path: Path, remote: FakeRemote, found: Diagnosis | None = None) -> Diagnosis:
+def suggested(tmp_path: Path, remote: FakeRemote, found: HostDiagnosis | None = None) -> HostDiagnosis:
     given = inventory(directory=PurePosixPath(tmp_path / "host"), to=tmp_path / "to")
     found = found or diagnose(given, survey(emptied(0), emptied(1), emptied(2)))
     return suggest_snapshots(found, given, [remote], tmp_path / "runs")

@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 
 from requorum.etcd.identity import initial_cluster_id
+from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import Replayed
-from requorum.hosts.facts.marker import Decided, Marker, Restore, RestoredMember
-from requorum.hosts.procedures.backup import hosts, procedure
+from requorum.hosts.facts.marker import Decided, Marker
+from requorum.hosts.procedures.backup import hosts
 from requorum.hosts.procedures.backup.hosts import describe_cluster
 from requorum.offline.backups.format import (
     Backup,
@@ -30,7 +31,9 @@ from requorum.offline.backups.format import (
 from requorum.offline.backups.landmarks import describe_key
 from requorum.offline.backups.staging import Staging
 from requorum.remote import RemoteError
+from requorum.run.backup import procedure
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
+from requorum.run.backup.procedure import Outcome, take_backup
 from tests.unit.builders import healthy
 from tests.unit.procedures.backup.test_catalog import inventory, saved
 from tests.unit.procedures.quota.test_procedure import HEALTHY, Examine, codes
@@ -101,7 +104,7 @@ class Site:
         usual |= {"last_writes": etcd.last_writes, "continues_since": ""}
         return saved(self.folder, self.hours, **{**usual, **fields})
 
-    def back_up(self, etcd: Etcd, accepted: str = "", keep: int = 1) -> procedure.Outcome:
+    def back_up(self, etcd: Etcd, accepted: str = "", keep: int = 1) -> Outcome:
         """Run `backup --keep`."""
         self.hours -= 1
         taken_at = datetime.fromtimestamp(int(datetime.now().timestamp()) - 3600 * self.hours, timezone.utc)
@@ -125,7 +128,7 @@ class Site:
 
         self.monkeypatch.setattr(procedure, "read_landmarks", lambda _: etcd.landmarks)
         self.monkeypatch.setattr(procedure, "read_last_writes", lambda _: etcd.last_writes)
-        return procedure.take_backup(inventory(to=self.folder), self.folder, keep, (), Job, accepted)
+        return take_backup(inventory(to=self.folder), self.folder, keep, (), Job, accepted)
 
     def check(self, etcd: Etcd) -> str:
         problems, unknown = check_continuity(inventory(to=self.folder), etcd.cluster)

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
+from requorum.etcd.bump import DatabaseBump
+from requorum.etcd.restore import Restore, RestoredMember
+from requorum.hosts.facts.marker import Marker
 from requorum.offline.backups import catalog as store
 from requorum.offline.backups.catalog import Pruned
 from requorum.offline.backups.format import Backup, list_backups

@@ -10,21 +10,24 @@ from typing import Any
 import pytest
 
 from requorum.api import operations
-from requorum.etcd.bump import MARGIN, Reason
+from requorum.etcd.bump import MARGIN, DatabaseBump, Reason
+from requorum.etcd.restore import Restore
 from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.hosts.diagnosis.assessment.histories import are_contradictory
 from requorum.hosts.diagnosis.bump import describe_second_cluster
 from requorum.hosts.diagnosis.preflight.hosts import check_host
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.bump import v2_data_command
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
-from requorum.hosts.facts.marker import DatabaseBump, Marker, Restore, line_of, parse
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker, line_of, parse
 from requorum.hosts.procedures.bump.rules import add_forced_bump
 from requorum.hosts.procedures.restore.preflight import _highest_revision
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.plugin.output import confirm
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from runbook.test_stale_members import resumed_survivor
 from tests.unit.builders import (
     STOPPED,

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from requorum.hosts.changes import ChangeFailedError
+from requorum.etcd.tls.pem import certificates_of
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
@@ -20,6 +20,7 @@ from requorum.hosts.procedures.certificates.changes import (
     RestoreCertificates,
     SignRequest,
 )
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.ca_folder import JOINER, ME, NAMES, SIGNER, Place, make
 from tests.unit.local_shell import stand_in
@@ -141,7 +142,7 @@ def test_installing_saves_the_replaced_files(place: Place) -> None:
     place.path(CERT).write_text("old\n")
     assert install().do(place.shell)
     assert not install().do(place.shell)
-    assert ca.certificates_of(place.path(CERT).read_bytes()) == [
+    assert certificates_of(place.path(CERT).read_bytes()) == [
         x509.load_pem_x509_certificate(place.path(f"{FOLDER}/peer.crt").read_bytes())
     ]
     assert place.read(KEY) == place.read(f"{FOLDER}/peer.key")

@@ -9,9 +9,10 @@ import pytest
 from cryptography import x509
 
 from requorum.common import invocation
+from requorum.etcd.tls.certificates import PAIRS, CertificateFile, Certificates
+from requorum.etcd.tls.pem import certificates_of, public_pem
 from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
-from requorum.hosts.facts.pki.ca import Ca, CaKey, certificates_of, public_pem
-from requorum.hosts.facts.pki.certificates import PAIRS, CertificateFile, Certificates
+from requorum.hosts.facts.pki.ca import Ca, CaKey
 from requorum.hosts.procedures.certificates import rules
 from requorum.hosts.procedures.certificates.fixture import Authority
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember

@@ -15,7 +15,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from lab import pki
 from requorum.api import operations
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change
+from requorum.etcd.tls.certificates import has_issued, names_in
 from requorum.hosts.diagnosis.preflight import certificate_expiry
 from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, certificate_orders
 from requorum.hosts.facts.host import HostFacts
@@ -24,6 +24,7 @@ from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts import preamble
 from requorum.hosts.procedures.certificates.changes import SIGNED, signed_path
 from requorum.hosts.procedures.certificates.rules import add_renewals, describe_not_renewed
+from requorum.run.change import Change
 from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
 from tests.unit.ca_folder import ME, RelocatedShell
 from tests.unit.cluster_pki import ROOT, make_leaf
@@ -127,10 +128,10 @@ def test_a_node_without_any_file_gets_kubeadms_certificates(signer: Node, joiner
         ("apiserver-etcd-client", "kube-apiserver-etcd-client", client, set()),
     ):
         leaf = joiner.leaf(stem)
-        assert (leaf.subject.rfc4514_string(), certificates.names_in(leaf)) == (f"CN={subject}", san)
+        assert (leaf.subject.rfc4514_string(), names_in(leaf)) == (f"CN={subject}", san)
         assert list(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == usages
         assert leaf.not_valid_before_utc < datetime.now(timezone.utc) - timedelta(minutes=4)
-        assert certificates.has_issued(signer.leaf("etcd/ca"), leaf)
+        assert has_issued(signer.leaf("etcd/ca"), leaf)
     assert not joiner.path(f"{PKI}/etcd/ca.key").exists()
     assert sorted(signer.path(f"{PKI}/etcd").iterdir()) == ca_files
     assert not any("PRIVATE" in script for script in (*signer.asked, *joiner.asked))
@@ -169,7 +170,7 @@ def test_a_shared_certificate_is_replaced_with_its_names_and_mode(
     issue(signer, signer, name(0))
     after, leaf = signer.facts, signer.leaf("etcd/peer")
     assert after.certificates.problems(after.conf, after.machine.time) == []
-    assert (leaf.subject.rfc4514_string(), "*.db.example.com" in certificates.names_in(leaf)) == ("CN=root", True)
+    assert (leaf.subject.rfc4514_string(), "*.db.example.com" in names_in(leaf)) == ("CN=root", True)
     assert (folder / "peer.key").stat().st_mode & 0o777 == 0o640
 
 

@@ -11,13 +11,11 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.common.parsing.urls import host_of
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import OpenFile
-from requorum.hosts.facts.marker import RepairWork
 from requorum.hosts.facts.pki.ca import Ca, CaKey
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
-from requorum.hosts.facts.pki.certificates import Certificates
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.certificates import rules as renewal
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
@@ -26,6 +24,8 @@ from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.procedures.registry import Procedures, repairable_faults
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.run.diagnosis import RepairWork
+from requorum.run.verdict import Verdict
 from runbook import test_wrong_certificates as steps
 from tests.unit import builders
 from tests.unit.builders import (

@@ -12,17 +12,17 @@ import pytest
 from requorum.common import invocation
 from requorum.common.parsing.urls import host_of
 from requorum.common.request import Request
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
+from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
-from requorum.hosts.facts.pki.certificates import Certificates
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.certificates import rules
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
 from requorum.hosts.recovery.run import Run
+from requorum.run.verdict import Verdict
 from runbook import test_expiring_certificates as steps
 from runbook.test_wrong_certificates import faulty_certificates
 from tests.unit.builders import healthy, member, names, peer, stopped

@@ -14,14 +14,14 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab import authority
-from requorum.hosts.changes import ChangeFailedError
+from requorum.etcd.tls.pem import certificates_of
 from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
 from requorum.hosts.facts.pki import ca, certificate_requests, certificates
-from requorum.hosts.facts.pki.ca import certificates_of
 from requorum.hosts.launchers.facts.preamble import variable_of
 from requorum.hosts.procedures.certificates import operations
 from requorum.hosts.procedures.certificates.changes import ISSUED, signed_path
 from requorum.hosts.procedures.certificates.rules import add_renewals
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import conf, facts, inventory, machine, recovery_marker, unit
 from tests.unit.ca_folder import ME, POLICY
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf

@@ -9,10 +9,10 @@ from typing import NoReturn, cast
 
 import pytest
 
-from requorum.hosts.changes import ChangeFailedError
 from requorum.hosts.procedures.quota import facts as usage
 from requorum.hosts.procedures.quota.operations import defragment
 from requorum.remote import Remote, RemoteError
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import healthy
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, stand_in

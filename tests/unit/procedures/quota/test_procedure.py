@@ -15,7 +15,6 @@ from requorum.common.request import Request
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict
 from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures import inspection
@@ -24,6 +23,7 @@ from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.remote import Remote
+from requorum.run.verdict import Verdict
 from runbook import test_full_quota as steps
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, names, process, stopped, survey
 

@@ -12,9 +12,9 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
+from requorum.etcd.api.responses import Api
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.hosts.facts.state.api import Api
 from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
 from requorum.inventory.model import Backup
 from requorum.offline.backups.snapshot_file import SnapshotError

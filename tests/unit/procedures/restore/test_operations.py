@@ -9,7 +9,6 @@ from pathlib import PurePosixPath
 import pytest
 
 from requorum.api import operations
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.data_dir import CreateDataDir, MoveAside, MoveBack
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.restores import as_record
@@ -19,6 +18,7 @@ from requorum.hosts.facts.restore import STAGING_PREFIX, Stage, stage_of
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback, rollback_actions
 from requorum.hosts.procedures.restore.changes import CommitRestore, DiscardRestored, InstallRestored, StageRestore
+from requorum.run.change import Change
 from tests.unit.builders import (
     STOPPED,
     conf,

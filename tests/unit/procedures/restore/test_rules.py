@@ -8,20 +8,24 @@ import pytest
 
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
+from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
 from requorum.hosts.diagnosis.restores import RestorePlan, as_record, record_for
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker as markers
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
-from requorum.hosts.facts.marker import Marker, Restore, RestoredMember
+from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.restore import STAGING_PREFIX, Stage
 from requorum.hosts.facts.state.v2_api import V2
 from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_restorable
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
+from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     THREE,
     conf,
@@ -65,12 +69,12 @@ ALL, TWO = restore_of(0, 1, 2), restore_of(0, 1)
 
 def verdict(
     *hosts: HostFacts | UnreachableHost, of: Snapshot | None = SNAPSHOT, given: Inventory | None = None
-) -> Diagnosis:
+) -> HostDiagnosis:
     cluster = given or inventory(), drop_finished_markers(survey(*hosts))
     return diagnose_restore(*cluster, of) if of else diagnose(*cluster)
 
 
-def codes(found: Diagnosis) -> list[str]:
+def codes(found: HostDiagnosis) -> list[str]:
     return [problem.code for problem in found.problems]
 
 

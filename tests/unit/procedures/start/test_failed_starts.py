@@ -8,10 +8,11 @@ import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.data_dir import Crash, Trial
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory.decisions import with_decisions
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
 from tests.unit.diagnosis.verdict.test_leaderless import after_start, running, with_survivor

@@ -7,9 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.procedures.start import fixture
+from requorum.run.verdict import Verdict
 from tests.unit.builders import leaderless, name, names
 
 
@@ -21,7 +22,7 @@ def test_learner_is_named_only_if_it_hangs(monkeypatch: pytest.MonkeyPatch, stat
         learner.name: replace(learner, activity=Activity(learner.processes[0], state)),
     }
     cluster = SimpleNamespace(
-        diagnosis=Diagnosis(Verdict.RESTARTABLE, (), survivor=name(0), members=names(0), joiners=names(1)),
+        diagnosis=HostDiagnosis(Verdict.RESTARTABLE, (), survivor=name(0), members=names(0), joiners=names(1)),
         reached=list(hosts.values()),
         member=lambda host: SimpleNamespace(read_facts=lambda *_: hosts[host]),
         run=SimpleNamespace(remotes={}),

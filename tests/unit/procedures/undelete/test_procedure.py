@@ -16,7 +16,7 @@ from requorum.hosts.changes.etcd_client import HostClient
 from requorum.hosts.clients.kubernetes.facts import API, MANAGER
 from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.facts.client_host import with_clients
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.undelete.procedure import Undelete
@@ -26,6 +26,7 @@ from requorum.remote import Remote
 from requorum.run.executor import Executor
 from requorum.run.undelete.base import KEY_LIST, UndeletePlan
 from requorum.run.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
+from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import emptied, inventory, leaderless, stopped, survey
 from tests.unit.etcd.test_kubernetes_namespaces import ENCRYPTED, stored
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK

@@ -13,13 +13,14 @@ from requorum import api
 from requorum.common.problems import Problem
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
-from requorum.hosts.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.v2_api import V2, V2Member
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.v2 import changes as v2
 from requorum.hosts.procedures.v2.changes import OPTIONAL, BackUpV2
 from requorum.hosts.procedures.v2.operations import back_up_v2
+from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, facts, healthy, healthy_api, inventory, leaderless, machine, members, name, survey
 
 BACKUP = PurePosixPath("/backup")

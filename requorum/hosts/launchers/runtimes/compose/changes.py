@@ -16,7 +16,7 @@ from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.values import is_true
-from requorum.hosts.changes.base import Change, ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.files import AssembleFile, WriteFile, atomic_write
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.hosts.changes.start_log import FAILURES, WATCH_LOG
@@ -25,6 +25,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG, IS_RUNNING
 from requorum.hosts.launchers.containers.docker import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
 from requorum.hosts.launchers.runtimes.engines import UPDATE_POLICY
+from requorum.run.change import Change
 
 _CREATE_SECONDS = 120
 """How long Compose may take to replace the container. It may have to pull the image."""

@@ -11,11 +11,11 @@ from requorum.common.problems import Problem
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
-from requorum.hosts.changes import Change, ScriptChange
 from requorum.hosts.changes.backup import SavePodLog
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.service import EnableEtcd
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.docker import DOCKER, FORCE
 from requorum.hosts.launchers.facts.advisor import ManualStep
 from requorum.hosts.launchers.facts.compose_settings import not_applied
@@ -35,6 +35,8 @@ from requorum.hosts.launchers.runtimes.compose.changes import (
     UnfenceService,
     force_changes,
 )
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 _UP = "up -d --no-deps --force-recreate"
 _NO_POLICY = r"""sed -i -E 's/("RestartPolicy":)\{[^}]*\}/\1{"Name":"no"}/'"""

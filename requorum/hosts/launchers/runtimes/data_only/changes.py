@@ -24,8 +24,9 @@ from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtc
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING, ONLY_OPEN
-from requorum.hosts.launchers.facts.observed import DELETION_NOTE, START_OUTPUT
+from requorum.hosts.launchers.facts.observed import START_OUTPUT
 from requorum.hosts.launchers.facts.runtime import LOG
+from requorum.offline.scripts.notes import DELETION_NOTE
 
 _NOTICE = "Requorum keeps etcd from starting with this file, and removes it when this member may run again."
 _FUNCTIONS = f"""{LAUNCH}{ONLY_OPEN}{CLOSE_STALLED}

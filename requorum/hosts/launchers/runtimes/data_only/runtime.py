@@ -9,13 +9,13 @@ from typing import cast
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import ETCD_GUIDE, Problem
 from requorum.etcd.versions import capabilities
-from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.data_dir import CreateDataDir
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.changes.service import EnableEtcd
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.advisor import ManualStep, ProgramAdvice
 from requorum.hosts.launchers.facts.observed import RECORD, START_OUTPUT, Launcher, ObservedSource
 from requorum.hosts.launchers.facts.offline import advise_salvage
@@ -29,6 +29,8 @@ from requorum.hosts.launchers.runtimes.data_only.changes import (
     WriteFirstWal,
 )
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 _STOPPED_NOTE = "/run/requorum-stopped"
 """launcher.sh writes it. It must not outlast the run, because the operator may start etcd afterwards."""

@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from requorum.common.problems import Problem
 from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
-from requorum.hosts.changes import Change, ScriptChange
 from requorum.hosts.changes.backup import SavePodLog
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.maintenance import Maintenance
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.runtime import KUBEADM_LOG_COMMAND
@@ -29,6 +29,8 @@ from requorum.hosts.launchers.runtimes.static_pod.kubelet import (
 )
 from requorum.hosts.launchers.runtimes.static_pod.problems import check_single_manifest
 from requorum.hosts.launchers.runtimes.static_pod.runtime import StaticPod
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 _PKI = tuple(
     f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")

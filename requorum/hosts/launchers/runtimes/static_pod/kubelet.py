@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
-from requorum.hosts.changes.base import Change, ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.etcd_client import HostClient
 from requorum.hosts.changes.files import atomic_write
@@ -20,12 +20,13 @@ from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
-from requorum.hosts.facts.shell import NAMES
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.config_files import beside, location
 from requorum.hosts.launchers.facts.runtime import FORCE_SHELL, PROXIES
 from requorum.hosts.launchers.runtimes.static_pod.changes import after_move_back, after_move_out, define_move
 from requorum.remote import Remote
+from requorum.remote.probes.names import NAMES
+from requorum.run.change import Change
 
 TERM_SECONDS = 20
 """How long etcd may take to exit before it is killed, as for a service."""
@@ -309,7 +310,8 @@ exit $result"""
         return self.change.seconds
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return self.change.after(facts)
+        changed: HostFacts = self.change.after(facts)
+        return changed
 
 
 @dataclass(frozen=True)

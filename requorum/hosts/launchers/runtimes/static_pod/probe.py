@@ -7,13 +7,14 @@ middle of the recovery.
 from __future__ import annotations
 
 from requorum.etcd.versions import capabilities
-from requorum.hosts.changes import Change
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.preflight.runtime import needs_restart_on_abort
-from requorum.hosts.facts.host import HostFacts, MissingFactError
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.manifest import PROBE, SAVED_MANIFEST, ManifestError
 from requorum.hosts.launchers.facts.runtime import MANIFEST, PARKED
 from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest
+from requorum.run.change import Change
+from requorum.run.unknown import MissingFactError
 
 
 def probe_needs_all_members(facts: HostFacts) -> bool:

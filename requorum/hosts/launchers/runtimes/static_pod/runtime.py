@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Problem
-from requorum.hosts.changes import Change, ScriptChange
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.service import EnableEtcd
 from requorum.hosts.facts.host import HostFacts
@@ -30,6 +30,7 @@ from requorum.hosts.launchers.runtimes.static_pod.problems import (
     check_probe_removable,
     check_single_manifest,
 )
+from requorum.run.change import Change
 
 _END_POD = "sleep 30 && pkill -xf etcd --ns 1 --nslist net"
 """Normally the node service has stopped the pod by then. It stops none if it is down or has not reached an API server

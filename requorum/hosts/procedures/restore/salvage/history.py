@@ -2,40 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.restores import find_restored_cluster
-from requorum.hosts.facts.host import HostFacts, UnreachableHost
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
 from requorum.offline.backups.snapshot_file import SnapshotError
-from requorum.offline.salvage.advice import RECOVERY, Advice
-from requorum.offline.salvage.inputs import Input
-from requorum.offline.salvage.reach import Reach
-from requorum.offline.salvage.rebuild import open_sources
+from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.sources import Sources
 from requorum.remote import Remote
 from requorum.remote.etcd_login import EtcdLogin
+from requorum.run.history import History, explain_no_revision
 from requorum.run.snapshots.source import SnapshotSource
-
-
-@dataclass(frozen=True)
-class History:
-    """The timelines of a cluster, or the reasons why it has none."""
-
-    unreachable: Sequence[UnreachableHost]
-    reaches: Sequence[Reach] = ()
-    problems: Sequence[Problem] = ()
-    repeated: int | None = None
-    """The revision for which `--to-revision` alone does nothing, because that request has made the present cluster."""
-    skipped: Sequence[str] = ()
-    """The backups that might have made the history longer, in sentences."""
+from requorum.run.unknown import UnreachableHost
 
 
 def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
@@ -76,21 +59,3 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
             repeated,
             sources.describe_skipped(),
         )
-
-
-def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
-    """Read the databases and WALs among local files. Raises SnapshotError and LocalDiskFullError."""
-    with open_sources(inputs, advice) as sources:
-        reaches = sources.reachable()
-        skipped = [*(note for one in inputs for note in one.notes), *sources.describe_damage()]
-    for one in inputs:
-        one.require_unchanged()
-    return History((), reaches, () if reaches else [explain_no_revision(advice)], skipped=skipped)
-
-
-def explain_no_revision(advice: Advice) -> Problem:
-    summary = (
-        "No usable database with writes was found, and no WAL that reaches back to the first entry or to a snapshot."
-    )
-    remedy = f"If you have a snapshot of this cluster in another place, name it {advice.naming}."
-    return Problem("revision-unreachable", "", summary, remedy)

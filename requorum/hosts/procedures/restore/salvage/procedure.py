@@ -7,17 +7,19 @@ from dataclasses import replace
 
 from requorum.common import bundle
 from requorum.common.rescued import UNCERTAIN_KEYS
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
 from requorum.hosts.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.members import classify
-from requorum.hosts.facts.marker import Restore
-from requorum.hosts.procedures.base import Item
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.restore import rules
 from requorum.hosts.procedures.restore.procedure import RestoreProcedure, describe_contents
 from requorum.hosts.procedures.restore.rules import refusal
 from requorum.hosts.procedures.restore.salvage import rules as salvage
 from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.run.description import Item
+from requorum.run.verdict import Verdict
 
 
 class SalvageProcedure(RestoreProcedure):
@@ -27,7 +29,7 @@ class SalvageProcedure(RestoreProcedure):
     def _is_replaying(self) -> bool:
         return bool(self.run.request.to_revision) or self.run.current_diagnosis.plan(RestorePlan).is_salvage
 
-    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
+    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Resume or begin a replay, if one is asked for or nothing else can help."""
         run, reached = self.run, list(self.run.reached.values())
         given, problems = self._source.result() if self._source else (None, ())
@@ -55,7 +57,7 @@ class SalvageProcedure(RestoreProcedure):
             return found.with_plan(RestorePlan(has_salvage_command=True))
         return self._begin(ordinary, asked, None)
 
-    def _begin(self, ordinary: Callable[[], Diagnosis], asked: Replayed, given: Snapshot | None) -> Diagnosis:
+    def _begin(self, ordinary: Callable[[], HostDiagnosis], asked: Replayed, given: Snapshot | None) -> HostDiagnosis:
         run = self.run
         apart = () if asked.to_revision else salvage.find_left_out(ordinary(), list(run.reached.values()))
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
@@ -81,7 +83,7 @@ class SalvageProcedure(RestoreProcedure):
             loss = replace(loss, left_out=tuple(name for name in apart if name not in serving), given_up=overtaken)
         return replace(found, possible_loss=loss)
 
-    def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> Diagnosis | None:
+    def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> HostDiagnosis | None:
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""
         run, restore = self.run, unfinished.restore
         if asked.to_revision and not asked.is_same_request(restore.replayed):
@@ -94,20 +96,20 @@ class SalvageProcedure(RestoreProcedure):
             return diagnose(run.inventory, run.survey)
         return refusal(rules.missing_result_problem(unfinished, run.inventory.backup.directory))
 
-    def _repeat(self, asked: Replayed) -> Diagnosis | None:
+    def _repeat(self, asked: Replayed) -> HostDiagnosis | None:
         """Return the diagnosis if this request has made the present cluster. One that has failed may be salvaged again."""
         present = find_restored_cluster(list(self.run.reached.values()))
         if present is None or not asked.is_same_request(present.restore.replayed):
             return None
         return self._as_done(present) if present.is_serving or asked.restore or asked.target else None
 
-    def _as_done(self, cluster: RestoredCluster) -> Diagnosis:
+    def _as_done(self, cluster: RestoredCluster) -> HostDiagnosis:
         """Give the verdict of a repeated restore, which needs only the hash of its snapshot."""
         restore = cluster.restore
         recorded = Snapshot(restore.source, 0, restore.snapshot, restore.revision, 0)
         return rules.diagnose_restore(self.run.inventory, self.run.survey, recorded)
 
-    def _with_later_writes(self, found: Diagnosis) -> Diagnosis:
+    def _with_later_writes(self, found: HostDiagnosis) -> HostDiagnosis:
         plan = found.plan(RestorePlan)
         has_wal = any(map(salvage.has_member_files, self.run.reached.values()))
         if plan.snapshot and has_wal and not plan.is_already_restored:

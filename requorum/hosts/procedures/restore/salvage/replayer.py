@@ -12,11 +12,11 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from requorum.common.rescued import UNCERTAIN_KEYS
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.patroni import find_after_replay
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import Restore
 from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
 from requorum.hosts.procedures.restore.salvage.sandbox import HostSandbox
 from requorum.hosts.recovery import locks

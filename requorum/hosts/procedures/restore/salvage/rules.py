@@ -10,15 +10,16 @@ from collections.abc import Sequence
 
 from requorum.common import invocation
 from requorum.common.consent import LossKind
+from requorum.common.wording import command, lines
 from requorum.etcd.snapshot import LATEST
 from requorum.hosts.diagnosis.assessment import excess
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
-from requorum.hosts.diagnosis.verdict.diagnose import Diagnosis
-from requorum.hosts.diagnosis.wording import command, lines, salvage_command
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.diagnosis.wording import salvage_command
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH
+from requorum.hosts.procedures.restore.remedies import with_remedy
 from requorum.inventory import Inventory
-from requorum.run.snapshots.found import with_remedy
 
 ONCE_RESOLVED = "Once the other problems are resolved, a recovery salvages what the damaged files contain."
 ALREADY_RESCUED = (
@@ -33,12 +34,12 @@ def has_member_files(facts: HostFacts) -> bool:
     return not is_empty_host(facts) or bool(facts.db_only_revision)
 
 
-def needs_salvage(found: Diagnosis, reached: Sequence[HostFacts]) -> bool:
+def needs_salvage(found: HostDiagnosis, reached: Sequence[HostFacts]) -> bool:
     """Return whether no member can start, although some still have files."""
     return any(problem.code == _NO_USABLE_DATA for problem in found.problems) and any(map(has_member_files, reached))
 
 
-def is_chosen(found: Diagnosis, inventory: Inventory) -> bool:
+def is_chosen(found: HostDiagnosis, inventory: Inventory) -> bool:
     """Return whether the operator has named data that can be neither started nor forced.
 
     Unless it has writes that the other members lack, they must also accept the loss.
@@ -49,7 +50,7 @@ def is_chosen(found: Diagnosis, inventory: Inventory) -> bool:
     return is_asked and inventory.consent.allows(LossKind.SALVAGE_INSTEAD_OF_FORCE)
 
 
-def find_left_out(found: Diagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
+def find_left_out(found: HostDiagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
     """Return the hosts whose files a salvage must not use: they have another history, or have continued without a member."""
     left_out = list(found.other_cluster)
     for facts in reached:
@@ -75,7 +76,7 @@ def describe_offer(*, is_automatic: bool) -> str:
     return lines(how, command(invocation.command("recovery")))
 
 
-def with_offer(found: Diagnosis, offer: str) -> Diagnosis:
+def with_offer(found: HostDiagnosis, offer: str) -> HostDiagnosis:
     """Return a diagnosis that `needs_salvage`, with the offer of a salvage in front of the other choices."""
     old = next(problem for problem in found.problems if problem.code == _NO_USABLE_DATA)
     return with_remedy(found, old, offer, "There are two other choices.", old.remedy)

@@ -19,7 +19,6 @@ from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
 from requorum.hosts.changes import sandbox, sandbox_restore
 from requorum.hosts.diagnosis.preflight.requirements import check_sandbox
-from requorum.hosts.diagnosis.preflight.space import Place, check_room
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.restore.preflight import check_versions
 from requorum.hosts.procedures.restore.trial import SANDBOX_EXTRA, Upload, sandbox_programs
@@ -27,6 +26,7 @@ from requorum.offline.salvage.advice import Advice
 from requorum.offline.salvage.sandbox import FLAGS, RESULT, Sandbox, require
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless
 from requorum.remote.probes.disk import MEASURE, Room
+from requorum.remote.probes.space import Place, check_room
 from requorum.remote.watch import STALL_SECONDS, WATCH, watch_read
 
 _IDLE_MEMORY = 100_000_000

@@ -1,0 +1,54 @@
+"""Helpers for the text of problems and evidence."""
+
+from __future__ import annotations
+
+from requorum.common.decisions import Decisions
+
+RERUN = "Then rerun."
+_PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
+
+
+class Routine(str):
+    """A line of evidence that only supports what the members table or the confirmation shows.
+
+    The brief output leaves it out. Any other line is shown, so a warning needs no mark.
+    """
+
+    __slots__ = ()
+
+
+class LogAdvice(str):
+    """Advice to read etcd's service log. A step that fails with it also quotes that log."""
+
+
+def lines(*parts: str) -> str:
+    """Return the parts that are not empty, one per line."""
+    return "\n".join(filter(None, parts))
+
+
+def command(text: str) -> str:
+    """Return a shell command as an indented line."""
+    return f"  {text}"
+
+
+def as_sentence(text: str) -> str:
+    """Return a phrase, such as the text of an error, with a capital letter and a full stop.
+
+    A host name, path or program name at its start stays as it is.
+    """
+    if not text:
+        return ""
+    first = text.split(" ", 1)[0]
+    if first.isalpha() and first not in _PROGRAMS:
+        text = text[0].upper() + text[1:]
+    return text if text.endswith((".", "?")) or "\n" in text else f"{text}."
+
+
+def rerun_with(decisions: Decisions) -> str:
+    """Return the clause that asks for flags. Give the same `decisions` to the Problem, for the refusal's command."""
+    return f"rerun with `{decisions}`"
+
+
+def set_lost(host: str) -> str:
+    """Return the clause that tells the operator how to declare a host lost."""
+    return rerun_with(Decisions(lost=(host,)))
