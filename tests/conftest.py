@@ -12,6 +12,9 @@ import pytest
 from requorum.common.imports import quick_imports
 from tests import tiers
 
+# Make a failed assertion in a shared helper show the values that differ.
+pytest.register_assert_rewrite("tests.plugin", "tests.rehearsal", "tests.tail", "tests.unit")
+
 # No run that a test starts may sign with the developer's own key or agent.
 os.environ["REQUORUM_SIGNING_KEY"] = "off"
 # Nor may it spend seconds on allure.html just because Allure is installed.

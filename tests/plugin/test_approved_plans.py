@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import ChangeEnded, Confirmed, PlanRecorded, StepBegan
+from tests.plugin.sites import Sites
 from tests.plugin.small_project import ORDER, Project
-from tests.plugin.test_site import Sites
 
 USAGE, REFUSED = 4, 6
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])

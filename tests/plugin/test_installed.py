@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import zipfile
 from pathlib import Path
 
@@ -11,7 +10,7 @@ import pytest
 
 from tests import installs
 from tests.installs import PROJECT
-from tests.plugin.command_line import SECONDS, Result
+from tests.plugin.installed_command import call
 
 FAILED, REFUSED = 1, 6
 INVENTORY = "cluster: prod\nssh: {port: 1}\netcd: {hosts: {a.example.com: {address: 127.0.0.1}}}\n"
@@ -42,15 +41,6 @@ def here(tmp_path: Path) -> Path:
 def break_pytest_in(directory: Path) -> None:
     (directory / "pytest.ini").write_text("[pytest]\naddopts = --no-such-option\n")
     (directory / "conftest.py").write_text(BROKEN)
-
-
-def call(venv: Path, directory: Path, line: str, **variables: str) -> Result:
-    program, *arguments = line.split()
-    done = subprocess.run(
-        [venv / "bin" / program, *arguments], cwd=directory, env=installs.environment(**variables), text=True,
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SECONDS,
-    )  # fmt: skip
-    return Result(done.returncode, done.stdout)
 
 
 def journaled_command(directory: Path, cluster: str = "prod") -> str:

@@ -10,18 +10,10 @@ from xml.etree import ElementTree
 import pytest
 
 from requorum.audit.journal.file import SEAL
-from tests.plugin.command_line import CHECKS, ROOT, RUNBOOK, Result, run, start
+from tests.plugin.command_line import CHECKS, RUNBOOK, Result, run, start
+from tests.plugin.fleets import inventory, with_hook
 
 USAGE, FAILED, INTERRUPTED = 4, 1, 2
-
-
-def inventory(folder: Path, cluster: str, *, port: int = 1) -> str:
-    """Write an inventory whose host has no sshd, and return its path."""
-    file = folder / f"{cluster}.yaml"
-    file.write_text(
-        f"cluster: {cluster}\nssh: {{port: {port}}}\netcd: {{hosts: {{a.example.com: {{address: 127.0.0.1}}}}}}\n"
-    )
-    return str(file)
 
 
 @pytest.fixture
@@ -34,17 +26,6 @@ def rows(result: Result) -> list[str]:
     header, *found = (" ".join(line.split()) for line in result.output.rpartition("\n\n")[2].splitlines())
     assert header == "cluster checks verdict tolerates database / quota certificates backup age", result.output
     return found
-
-
-def with_hook(folder: Path, body: str) -> dict[str, str]:
-    """Return the variables that load a plugin whose `body` runs in each cluster's process, after its survey."""
-    (folder / "hook.py").write_text(
-        "import os, pathlib, time\nhere = pathlib.Path(__file__).parent\n"
-        "def pytest_collection(session):\n"
-        "    name = pathlib.Path(session.config.option.inventory[0]).stem\n"
-        + "".join(f"    {line}\n" for line in body.splitlines())
-    )
-    return {"PYTHONPATH": f"{ROOT}:{folder}", "PYTEST_PLUGINS": "hook"}
 
 
 def test_a_directory_is_checked_concurrently_and_reported_in_order(tmp_path: Path, reports: Path) -> None:

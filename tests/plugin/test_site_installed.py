@@ -7,7 +7,7 @@ import socket
 from pathlib import Path
 
 from tests import installs
-from tests.plugin.test_installed import call
+from tests.plugin.installed_command import call
 
 CHECKS = """
 import allure

@@ -23,17 +23,8 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, LabError, Spec, binaries, requirements, state
-
-# Make failed assertions in these helpers show the values that differ.
-pytest.register_assert_rewrite(
-    "tests.rehearsal.runbook_runs",
-    "tests.rehearsal.hazards",
-    "tests.rehearsal.restores",
-    "tests.rehearsal.k3s_clusters",
-)
-
-from tests.rehearsal import systems_results, witnesses  # noqa: E402 - it imports a module that is registered above
-from tests.rehearsal.runbook_runs import reports_of  # noqa: E402
+from tests.rehearsal import systems_results, witnesses
+from tests.rehearsal.runbook_runs import reports_of
 
 Labs = Callable[..., Lab]
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")

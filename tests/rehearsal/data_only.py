@@ -11,9 +11,9 @@ from lab.parallel import in_parallel
 from lab.settings import Settings
 from lab.spec import Host
 from lab.writer import Write
+from tests.rehearsal.init_runs import requorum
 from tests.rehearsal.restores import erase
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run
-from tests.rehearsal.test_init import requorum
 
 
 def init(lab: Lab, directory: Path, *options: str) -> None:

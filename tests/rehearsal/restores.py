@@ -31,6 +31,8 @@ KEYS = b"/rehearsal/"
 """The prefix of the keys that are compared. On masters, the fakes of OpenShift keep writing other keys."""
 LATE_KEY = b"/rehearsal/after-the-snapshot"
 
+MOVED_ASIDE = "openshift-backup-requorum-*/*"
+
 
 @dataclass(frozen=True, slots=True)
 class Original:

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, flannel, masters
+from tests.rehearsal.ansible_inventories import Inventories
+from tests.rehearsal.flannel_hosts import assert_flannel_serves, flannel_checksums, lost_hosts, state_files
+from tests.rehearsal.openshift_masters import assert_masters_serve, config_checksums
+from tests.rehearsal.planted_secrets import assert_recovery_leaks_nothing, etcd_group, plant, run_and_search
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, written
-from tests.rehearsal.test_ansible_inventory import Inventories
-from tests.rehearsal.test_flannel import assert_flannel_serves, flannel_checksums, lost_hosts, state_files
-from tests.rehearsal.test_masters import assert_masters_serve, config_checksums
-from tests.rehearsal.test_secrets import assert_recovery_leaks_nothing, etcd_group, plant, run_and_search
 
 UNKNOWN_MEMBER = "old=https://192.0.2.9:2380"
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import signal
 import subprocess
 from collections.abc import Callable
@@ -14,6 +13,8 @@ from lab import Lab, masters, wait
 from requorum.audit.journal.file import Journal
 from requorum.audit.plan_comparison import EARLIER, NOT_PENDING, Comparison, compare
 from tests import installs
+from tests.rehearsal.ansible_inventories import Inventories
+from tests.rehearsal.approvals import approve
 from tests.rehearsal.runbook_runs import (
     HANGS,
     assert_cluster_complete,
@@ -24,20 +25,12 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_ansible_inventory import Inventories
 
 pytestmark = pytest.mark.full
 
 Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]
 OTHER_OPERATOR = {"SUDO_USER": "grace"}
-
-
-def approve(lab: Lab, to: Path, inventory: Path | None = None) -> str:
-    """Make a plan, copy its file to `to`, and return the option that names it."""
-    done = run(lab, "--plan", inventory=inventory)
-    assert done.exit == 0, done.output
-    return f"--plan-file={shutil.copy(done.journal.with_name('plan.json'), to)}"
 
 
 def comparison_of(journal: Path) -> Comparison:

@@ -17,7 +17,7 @@ from requorum.cli.metrics import GAUGES, render_metrics
 from requorum.common.times import parse_time
 from requorum.plugin.fleet.entries import Entry, Findings
 from requorum.run.cluster_status import ClusterStatus
-from tests.plugin.test_automation import document_of, samples
+from tests.plugin.machine_output import document_of, samples
 from tests.rehearsal.runbook_runs import written
 
 

@@ -13,8 +13,8 @@ import pytest
 from lab import Lab, wait
 from requorum.inventory import load
 from requorum.offline.backups.format import Backup, list_backups
+from tests.rehearsal.logins import PASSWORD, enable_auth, with_auth
 from tests.rehearsal.runbook_runs import PROJECT, assert_outcome, environment, run, written
-from tests.rehearsal.test_hazards_users import PASSWORD, enable_auth, with_auth
 from tests.rehearsal.v2_clients import fill
 
 Labs = Callable[..., Lab]

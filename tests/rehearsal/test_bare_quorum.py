@@ -18,8 +18,8 @@ from tests.rehearsal.client_load import Load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import empty, put, reissue_certificates, start, stop, write_conf
 from tests.rehearsal.killed_runs import changes
+from tests.rehearsal.quotas import RAISED, assert_complete, assert_quota, out_of_space
 from tests.rehearsal.runbook_runs import Done, run, written
-from tests.rehearsal.test_full_quota import RAISED, assert_complete, assert_quota, out_of_space
 
 pytestmark = pytest.mark.full
 MANIFEST = f"/{pods.FOLDER}/etcd.yaml"

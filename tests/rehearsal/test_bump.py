@@ -2,24 +2,34 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
 from itertools import product
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, LabError, masters, pki, wait, writer
+from lab import Lab, masters, pki, wait, writer
 from requorum.etcd.bump import MARGIN
-from tests.rehearsal import test_hazards_users as users
+from tests.rehearsal import logins as users
+from tests.rehearsal.bumps import (
+    COMPACTED,
+    LOST,
+    POD,
+    SURVIVOR,
+    assert_recovered,
+    bumps_on,
+    lose_ahead_of_survivor,
+    watch,
+    write_pods,
+    writing,
+)
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited, refused
 from tests.rehearsal.hazards import put as put_file
+from tests.rehearsal.learners import keep_learner_in_raft_snapshot
+from tests.rehearsal.openshift_masters import assert_masters_serve, create_service
 from tests.rehearsal.released_runs import Release
 from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, put
 from tests.rehearsal.runbook_runs import (
-    Done,
     assert_cluster_complete,
     assert_outcome,
     declared_lost,
@@ -28,68 +38,10 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_hazards_survivor import keep_learner_in_raft_snapshot
-from tests.rehearsal.test_masters import assert_masters_serve, create_service
 from tests.releases import FOURTH, SECOND, THIRD
 
-SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
-POD = b"/registry/pods/default/web"
-COMPACTED = "required revision has been compacted"
 COUNT_STARTS = "journalctl -b -u etcd | grep -c 'Started etcd'"
 ANNOUNCED = "The revision will be bumped by 1,000,000,000"
-
-
-def write_pods(lab: Lab, host: str, count: int) -> int:
-    """Update one pod `count` times, and return the last revision."""
-    return max(put(lab, lab.host(host), POD, b"version %d" % number) for number in range(count))
-
-
-def watch(lab: Lab, host: str, since: int) -> str:
-    """Watch the pods from the revision after `since` for three seconds, as a client that reconnects does."""
-    where, paths = lab.host(host), lab.host(host).certificates
-    assert paths is not None
-    access = f"--endpoints {where.client_url} --cacert {paths.ca} --cert {paths.peer} --key {paths.peer_key}"
-    command = f"ETCDCTL_API=3 timeout 3 etcdctl {access} watch --prefix /registry/ --rev {since + 1}"
-    return lab.run(host, f"{command} 2>&1; true").stdout
-
-
-def lose_ahead_of_survivor(lab: Lab) -> int:
-    """Let the other members continue without the survivor, and cut their power. Return the revision a watcher saw."""
-    before = write_pods(lab, SURVIVOR, 1)
-    lab.break_hosts([SURVIVOR], "stopped")
-    lab.wait_healthy(LOST)
-    seen = write_pods(lab, LOST[0], 300)
-    assert "version 299" in watch(lab, LOST[0], before)
-    lab.power_off(*LOST)
-    lab.run(SURVIVOR, "systemctl start --no-block etcd")
-    lab.wait_peers_listen([SURVIVOR])
-    return seen
-
-
-def bumps_on(lab: Lab, host: str) -> int:
-    """Return how many bumps a member's revision contains."""
-    return write_pods(lab, host, 1) // MARGIN
-
-
-@contextmanager
-def writing(lab: Lab) -> Iterator[dict[bytes, int]]:
-    """Write to the survivor without pause, and yield the acknowledged keys with their revisions."""
-    acknowledged, ended, client = dict[bytes, int](), threading.Event(), lab.client(SURVIVOR, timeout=1)
-
-    def write() -> None:
-        while not ended.wait(0.01):
-            key = b"/during/%06d" % len(acknowledged)
-            with suppress(LabError):
-                acknowledged[key] = client.put(key, b"acknowledged")
-
-    thread = threading.Thread(target=write)
-    thread.start()
-    try:
-        yield acknowledged
-    finally:
-        ended.set()
-        thread.join()
-        client.close()
 
 
 def assert_old_members_exit(lab: Lab) -> None:
@@ -98,10 +50,6 @@ def assert_old_members_exit(lab: Lab) -> None:
     wait.until(
         lambda: all(lab.run(host, has_exited, check=False).returncode == 0 for host in LOST), "they exit", 90, 0.5
     )
-
-
-def assert_recovered(done: Done, verdict: str, *says: str) -> None:
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
 
 
 def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> None:

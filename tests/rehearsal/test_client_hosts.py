@@ -10,6 +10,8 @@ import pytest
 from lab import Lab, checksums, flannel, masters
 from lab.parallel import in_parallel
 from lab.spec import Host
+from tests.rehearsal.flannel_hosts import FLANNEL_START_TIME, endpoints
+from tests.rehearsal.openshift_masters import LIST_STATE_FILES, assert_masters_serve, configured_urls, create_service
 from tests.rehearsal.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -23,8 +25,6 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_flannel import FLANNEL_START_TIME, endpoints
-from tests.rehearsal.test_masters import LIST_STATE_FILES, assert_masters_serve, configured_urls, create_service
 
 Labs = Callable[..., Lab]
 API_START_TIME = f"; systemctl show {masters.API} -p ExecMainStartTimestampMonotonic --value"

@@ -17,11 +17,13 @@ from requorum.audit.integrity.verify import Status
 from requorum.etcd.bump import MARGIN
 from tests.encrypted_backups import new_key
 from tests.rehearsal import data_only
+from tests.rehearsal.bumps import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import firewall, healthy_with_writes, joins_later, reissue_certificates, stop, take_port
 from tests.rehearsal.kubeadm_clusters import VERSION, leftovers, process_ids
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
 from tests.rehearsal.meetings import remove_firewall
+from tests.rehearsal.quotas import out_of_space
 from tests.rehearsal.released_runs import Release, assert_fully_readable, python_in, sampled
 from tests.rehearsal.restores import (
     assert_restored,
@@ -46,9 +48,7 @@ from tests.rehearsal.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.test_bump import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
-from tests.rehearsal.test_full_quota import out_of_space
-from tests.rehearsal.test_replace_members import tear_a_page
+from tests.rehearsal.torn_pages import tear_a_page
 from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, SECOND, SEVENTH, THIRD
 
 LOST = ["etcd-1", "etcd-2"]

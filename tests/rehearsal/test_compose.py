@@ -5,20 +5,14 @@ from __future__ import annotations
 import pytest
 
 from lab import Lab, compose, layouts
+from tests.rehearsal.compose_advice import AS_YAML, advised
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.runbook_runs import Done, run
+from tests.rehearsal.engines import assert_recovered, assert_survives_recreation, etcd_processes, lose_quorum
+from tests.rehearsal.runbook_runs import run
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_engines import assert_recovered, assert_survives_recreation, etcd_processes, lose_quorum
 
 pytestmark = pytest.mark.full
 
-AS_YAML = r"""settings=$(cat /proc/$(pidof etcd)/{environ,cmdline} | xargs -0 -n1 printf '%s\n' |
-  sed -nE 's/^(ETCD_|--)([^=]*)=(.*)/\L\2\E: \3/p' | tr _ -)
-tls='(cert-file|key-file|trusted-ca-file|client-cert-auth)'
-grep -vE "$tls" <<< "$settings"
-echo client-transport-security:; sed -nE "s/^$tls/  &/p" <<< "$settings"
-echo peer-transport-security:; sed -nE "s/^peer-$tls/  \1/p" <<< "$settings" """
-"""Shell: prints the settings of the running etcd as its YAML file."""
 
 LAUNCHER = f"""[Service]
 Type=oneshot
@@ -33,13 +27,6 @@ WantedBy=multi-user.target
 @pytest.fixture
 def lab(labs: Labs) -> Lab:
     return labs(topology="compose")
-
-
-def advised(done: Done, start: str) -> str:
-    """Return the first command in the output that begins with these words."""
-    commands = [line.strip() for line in done.output.splitlines() if line.strip().startswith(start)]
-    assert commands, done.output
-    return commands[0]
 
 
 def test_removed_containers_a_stopped_docker_and_a_launching_unit(lab: Lab) -> None:

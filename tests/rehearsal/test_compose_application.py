@@ -16,10 +16,10 @@ from lab import Lab, images, layouts, machine
 from lab.statefulset import images as bitnami_images
 from requorum.hosts.launchers.facts.compose_members import GUIDE
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.consoles import Console
 from tests.rehearsal.hazards import put
+from tests.rehearsal.init_runs import requorum
 from tests.rehearsal.runbook_runs import PROJECT
-from tests.rehearsal.test_init import requorum
-from tests.rehearsal.test_local_connection import Console
 from tests.tail import etcd_versions
 
 HOST = "etcd-0"

@@ -16,12 +16,12 @@ from requorum.hosts.launchers.facts import compose_settings, config_files
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
 from requorum.inventory import load
 from requorum.remote.probes.files import Files, parse_files
+from tests.rehearsal.compose_advice import advised
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.engines import WAIT_FOR_BOOT, assert_recovered
+from tests.rehearsal.init_runs import init_and_check
 from tests.rehearsal.restores import back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
-from tests.rehearsal.test_compose import advised
-from tests.rehearsal.test_engines import WAIT_FOR_BOOT, assert_recovered
-from tests.rehearsal.test_init import init_and_check
 from tests.unit.etcd.compose_projects import NEW, SAMPLES
 
 pytestmark = pytest.mark.full

@@ -10,10 +10,10 @@ import pytest
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import LOST, assert_never_forced, change_a_value, edited, empty, healthy_with_writes, stop
+from tests.rehearsal.quotas import QUOTA, assert_complete, assert_repaired, metric, out_of_space
 from tests.rehearsal.restores import assert_refused, kill_after
 from tests.rehearsal.runbook_runs import run
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_full_quota import QUOTA, assert_complete, assert_repaired, metric, out_of_space
 
 pytestmark = pytest.mark.full
 

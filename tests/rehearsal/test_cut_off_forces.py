@@ -10,6 +10,7 @@ import pytest
 from lab import Lab
 from lab.writer import Write
 from tests.rehearsal.hazards import assert_never_forced, force_without_election, put, wait_state
+from tests.rehearsal.image_runtimes import FORCE_FLAG_CHANGE
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
@@ -21,8 +22,7 @@ from tests.rehearsal.runbook_runs import (
     state,
     written,
 )
-from tests.rehearsal.test_runtimes import FORCE_FLAG_CHANGE
-from tests.rehearsal.test_stale_members import REVISIONS_NOTE, killed
+from tests.rehearsal.stale_members import REVISIONS_NOTE, killed
 
 Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]

@@ -9,7 +9,7 @@ import pytest
 from lab import Lab, docker_run, wait, writer
 from lab.spec import DATA_ONLY
 from requorum.etcd.bump import MARGIN
-from tests.rehearsal import test_full_quota as quota
+from tests.rehearsal import quotas as quota
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.data_only import assert_survives_power_loss, empty, init, reconfigure, recover
 from tests.rehearsal.hazards import assert_never_forced

@@ -11,6 +11,7 @@ from lab.parallel import in_parallel
 from lab.spec import DATA_ONLY, Host
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.data_only import empty, init, read_definitions, recover, start
+from tests.rehearsal.loaded_recovery import recover_under_load
 from tests.rehearsal.power_loss import Pattern
 from tests.rehearsal.restores import erase, keys_of, kill_after
 from tests.rehearsal.runbook_runs import (
@@ -21,7 +22,6 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_writes_under_load import recover_under_load
 
 pytestmark = pytest.mark.full
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import base64
 import html
-import json
 import re
 import tarfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, images, masters, pods, rootfs, wait, writer
+from lab import Lab, images, masters, pods, rootfs, wait
 from lab.spec import ON_MASTERS
+from tests.rehearsal.degraded_clients import Clients, others
 from tests.rehearsal.hazards import remove_member, wait_state
+from tests.rehearsal.kill_points import kill_at
 from tests.rehearsal.killed_runs import Point, changes, stopped
 from tests.rehearsal.runbook_runs import (
     Done,
@@ -28,8 +28,7 @@ from tests.rehearsal.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
-from tests.rehearsal.test_layouts import kill_at
+from tests.rehearsal.steady_load import errors
 
 Labs = Callable[..., Lab]
 
@@ -55,69 +54,10 @@ COUNT_PROBE_KILLS = (
 )
 
 
-def term(lab: Lab, host: str) -> int:
-    """Return the Raft term. A new term means that there was an election."""
-    status = json.loads(lab.etcdctl(host, "endpoint status -w json").stdout)
-    return int(status[0]["Status"]["raftTerm"])
-
-
 def follower(lab: Lab) -> str:
     """Return the short name of the last host that is not the leader."""
     leader = lab.leader()
     return next(host.short for host in reversed(lab.hosts) if host != leader)
-
-
-def others(lab: Lab, gone: list[str]) -> list[str]:
-    """Return the short names of the remaining hosts."""
-    return [host.short for host in lab.hosts if host.short not in gone]
-
-
-class Clients:
-    """A write load on the remaining members that starts before the loss. No run may disturb it."""
-
-    def __init__(self, lab: Lab, gone: list[str]) -> None:
-        self.lab, self.left = lab, others(lab, gone)
-        self.load = SteadyLoad(lab, self.left)
-
-    def lose(self, gone: list[str], how: str) -> None:
-        """Break hosts under load, and assert that the clients see no more than a leader change."""
-        self.lab.break_hosts(gone, how)
-        self.lab.wait_healthy(self.left)
-        self.load.wait_for(20)
-        assert unexpected_errors(self.load.puts) == []
-
-    def run(self, *arguments: str, verdict: str, inventory: Path | None = None, says: list[str]) -> Done:
-        """Run the runbook and assert that no write fails, except during an election that etcd starts by itself."""
-        before, began = term(self.lab, self.left[0]), time.monotonic()
-        done = run(self.lab, *arguments, inventory=inventory)
-        self.load.wait_for(20)
-        during = [one for one in self.load.puts if one.ended >= began]
-        failed, elected = errors(during), term(self.lab, self.left[0]) != before
-        print(
-            f"\n{verdict}: {done.seconds:.0f} s, {len(during)} writes, {len(failed)} errors, the slowest took "
-            f"{longest_wait(during):.2f} s, {'an election' if elected else 'no election'}"
-        )
-        assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
-        assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
-        if elected:
-            assert unexpected_errors(during) == []
-        else:
-            assert failed == []
-        return done
-
-    def assert_no_write_lost(self, hosts: list[str] | None = None) -> None:
-        """Assert that the members are equal and have every acknowledged write at its revision. Stop the load first."""
-        wanted = [host.short for host in self.lab.hosts] if hosts is None else hosts
-        self.lab.wait_healthy(wanted, within=15)
-        acknowledged = [one for one in self.load.puts if one.revision is not None]
-        assert len(acknowledged) > 200
-        for host in wanted:
-            stored = writer.read_all(self.lab, host)
-            for one in acknowledged:
-                found = stored.get(one.key.encode())
-                assert found is not None, f"{one} is lost on {host}"
-                assert (found.value.decode(), found.mod_revision) == (one.value, one.revision), one
-        assert writer.differences(self.lab, wanted) == []
 
 
 def assert_not_restarted(lab: Lab, pids: dict[str, str]) -> None:

@@ -9,8 +9,8 @@ import pytest
 from lab import Lab
 from requorum.inventory import load
 from tests.rehearsal.hazards import LOST, edited, put, refused, stop
+from tests.rehearsal.init_runs import requorum
 from tests.rehearsal.runbook_runs import assert_outcome, broken, run
-from tests.rehearsal.test_init import requorum
 
 CLIENT, PEER = "http://127.0.0.1:12379", "http://127.0.0.1:12380"
 EVENTS = (

@@ -2,22 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from lab import Lab, checksums, flannel, masters
 from lab.parallel import in_parallel
-from lab.spec import ON_MASTERS, Host
+from lab.spec import ON_MASTERS
 from requorum.plugin.output.layout import flatten
+from tests.rehearsal.flannel_hosts import (
+    FLANNEL_START_TIME,
+    assert_flannel_serves,
+    flannel_checksums,
+    lost_hosts,
+    running_endpoints,
+    state_files,
+)
 from tests.rehearsal.hazards import refused
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
     assert_undone,
     broken,
-    chance,
     declared_lost,
     left_behind,
     run,
@@ -26,8 +33,6 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
-LIST_STATE_FILES = "ls -I restored.json /var/lib/requorum 2>/dev/null || true"  # the record of a bump stays
-FLANNEL_START_TIME = f"systemctl show {flannel.UNIT} -p ExecMainStartTimestampMonotonic --value"
 DOCKER_START_TIME = "systemctl show docker.service -p ExecMainStartTimestampMonotonic --value"
 
 
@@ -37,47 +42,6 @@ def flannel3(labs: Labs) -> Lab:
     lab = labs(flannel=True)
     flannel.wait_ready(lab)
     return lab
-
-
-def lost_hosts(lab: Lab) -> list[str]:
-    short = [host.short for host in lab.hosts]
-    return sorted(chance("lost with Flannel", len(short)).sample(short, 2))
-
-
-def flannel_checksums(lab: Lab) -> dict[str, str]:
-    """Return the checksum, owner and mode of each running host's flanneld configuration."""
-    script = f"sha256sum {flannel.CONF}; stat -c '%U %a' {flannel.CONF}"
-    return {host.short: lab.run(host, script).stdout for host in lab.hosts if lab.is_on(host)}
-
-
-def endpoints(lab: Lab, host: Host) -> str:
-    """Return the line of the configuration that lists the etcd endpoints."""
-    return lab.run(host, f"grep -E '^FLANNEL_ETCD(_ENDPOINTS)?=' {flannel.CONF}").stdout.strip()
-
-
-def running_endpoints(lab: Lab, host: Host) -> str:
-    """Return the endpoints argument of the running flanneld."""
-    script = f"tr '\\0' '\\n' < /proc/$(systemctl show {flannel.UNIT} -p MainPID --value)/cmdline | grep endpoints"
-    return lab.run(host, script).stdout.strip()
-
-
-def state_files(lab: Lab) -> list[str]:
-    return in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts)
-
-
-def assert_flannel_serves(lab: Lab, hosts: Iterable[Host], before: dict[str, str], members: Iterable[Host]) -> None:
-    """Assert that flanneld is ready and uses the endpoints of `members`, and that every lease exists, including its own."""
-    hosts, members = list(hosts), list(members)
-    flannel.wait_ready(lab, hosts, within=15)
-    for host in hosts:
-        assert flannel.leases(lab, host) == before
-        argument = running_endpoints(lab, host)
-        urls = argument.partition("=")[2].split(",")
-        assert len(urls) == len(members), argument
-        assert all(any(one.name in url or one.address in url for url in urls) for one in members), argument
-        subnet = lab.run(host, "sed -n 's/^FLANNEL_SUBNET=//p' /run/flannel/subnet.env").stdout
-        lease = subnet.replace(".1/24\n", ".0-24")
-        assert before[lease] == host.address
 
 
 @pytest.mark.system("Flannel")

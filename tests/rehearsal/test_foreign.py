@@ -10,8 +10,8 @@ from lab import Lab, compose
 from requorum.plugin.output.layout import flatten
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import put, refused
+from tests.rehearsal.init_runs import requorum
 from tests.rehearsal.runbook_runs import run
-from tests.rehearsal.test_init import requorum
 
 pytestmark = pytest.mark.full
 

@@ -8,82 +8,31 @@ from contextlib import closing
 
 import pytest
 
-from lab import Lab, LabError, kubernetes, wait, writer
+from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
-from lab.parallel import in_parallel
-from lab.writer import Write
-from tests.rehearsal.client_load import LEASED, Load
+from tests.rehearsal.client_load import Load
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import LOST, assert_never_forced, empty, refused, write_conf
+from tests.rehearsal.hazards import LOST, assert_never_forced, empty, refused
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.quotas import (
+    QUOTA,
+    RAISED,
+    assert_complete,
+    assert_quota,
+    assert_repaired,
+    fill,
+    metric,
+    out_of_space,
+)
 from tests.rehearsal.restores import kill_after, run_unchanged
-from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
+from tests.rehearsal.runbook_runs import Done, assert_outcome, run
 
 pytestmark = pytest.mark.full
-QUOTA, RAISED = 8 << 20, 64 << 20
-VALUE = "x" * 200_000
-
-
-def fill(lab: Lab, *, keys: int) -> list[Write]:
-    """Write large values to this many keys in turn until the quota is exceeded. Return the writes that must remain."""
-    last: dict[str, Write] = {}
-    with closing(lab.client(lab.hosts[0], 20)) as client:
-        for number in range(500):
-            key = f"/app/blobs/{number % keys}"
-            try:
-                last[key] = Write(key, VALUE, client.put(key.encode(), VALUE.encode()), client.address)
-            except LabError as error:
-                if "space exceeded" not in str(error):
-                    raise
-                last.pop(key, None)  # etcd may have applied the write that it refused.
-                return list(last.values())
-    raise AssertionError("the quota was never exceeded")
-
-
-def out_of_space(lab: Lab, *, is_live: bool) -> list[Write]:
-    """Give every member a small quota, and exceed it with live data or else with old revisions."""
-    writes = written(lab, 30)
-    with closing(lab.client(lab.hosts[0], 20)) as client:
-        for key in (f"/app/blobs/live-{number}" for number in range(QUOTA // len(VALUE) + 2 if is_live else 0)):
-            writes.append(Write(key, VALUE, client.put(key.encode(), VALUE.encode()), client.address))
-    for host in lab.hosts:
-        write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", str(QUOTA))
-    in_parallel(lambda host: lab.run(host, "systemctl restart etcd"), lab.hosts)
-    lab.wait_healthy()
-    writes += fill(lab, keys=2)
-    wait.until(lambda: "NOSPACE" in lab.etcdctl(lab.hosts[0], "alarm list").stdout, "the alarm is raised", 15)
-    return writes
-
-
-def metric(lab: Lab, name: str) -> list[float]:
-    """Return what each running etcd reports for a metric."""
-    values = []
-    for host in lab.hosts:
-        with closing(lab.client(host)) as client:
-            lines = client._request("GET", "/metrics")[1].decode().splitlines()
-        values += [float(line.split()[1]) for line in lines if line.startswith(f"{name} ")]
-    return values
-
-
-def assert_quota(lab: Lab, quota: int) -> None:
-    assert metric(lab, "etcd_server_quota_backend_bytes") == [quota] * len(lab.hosts)
-
-
-def assert_repaired(done: Done, verdict: str, *says: str) -> None:
-    print(done.output)
-    assert (done.exit, done.summary["verdict"]) == (0, verdict)
-    assert [phrase for phrase in says if phrase not in done.flat] == []
 
 
 def assert_names_history(done: Done) -> None:
     assert re.search(r"to do .* \d\d revisions +/app/blobs/0", done.flat)
-
-
-def assert_complete(lab: Lab, writes: list[Write], load: Load | None = None) -> None:
-    sent = [Write(one.key, one.value, one.revision, "") for one in (load.sent if load else ()) if LEASED not in one.key]
-    assert_cluster_complete(lab, [*writes, *sent])
-    assert left_behind(lab) == []
 
 
 @pytest.mark.parametrize("release", ["bullseye", "bookworm"])

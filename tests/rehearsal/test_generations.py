@@ -9,7 +9,20 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
-from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, Cause, break_binary, restore_etcd_binary
+from tests.rehearsal.failed_joins import (
+    ROLLED_BACK,
+    START,
+    SURVIVOR,
+    THIRD,
+    assert_alone,
+    assert_fenced,
+    assert_rerun_recovers,
+    forces,
+    lost,
+    revive_voter,
+    voter_dies,
+)
+from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, JOINER, Cause, break_binary, restore_etcd_binary
 from tests.rehearsal.hazards import LOST, empty, force_by_hand
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.meetings import run_with_pause
@@ -23,20 +36,6 @@ from tests.rehearsal.runbook_runs import (
     run,
     state,
     written,
-)
-from tests.rehearsal.test_failed_joins import (
-    JOINER,
-    ROLLED_BACK,
-    START,
-    SURVIVOR,
-    THIRD,
-    assert_alone,
-    assert_fenced,
-    assert_rerun_recovers,
-    forces,
-    lost,
-    revive_voter,
-    voter_dies,
 )
 
 Labs = Callable[..., Lab]

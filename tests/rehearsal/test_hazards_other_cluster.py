@@ -20,8 +20,8 @@ from tests.rehearsal.hazards import (
     with_saved_writes,
     write_conf,
 )
+from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, not_undone, run, written
-from tests.rehearsal.test_interrupted_steps import killed
 from tests.stored_keys import keys_at
 
 pytestmark = pytest.mark.full

@@ -6,8 +6,8 @@ import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, healthy_with_writes, recovers
+from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run
-from tests.rehearsal.test_interrupted_steps import killed
 
 pytestmark = pytest.mark.full
 

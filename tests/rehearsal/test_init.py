@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,30 +10,7 @@ from lab import checksums
 from requorum.inventory import load
 from tests.rehearsal import runbook_runs as runs
 from tests.rehearsal.conftest import Labs
-
-
-def requorum(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    done = subprocess.run(
-        [sys.executable, "-m", "requorum", *arguments],
-        cwd=directory,
-        env=runs.environment() | {"PYTHONPATH": str(runs.PROJECT)},
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        encoding="utf-8",
-        timeout=300,
-        check=False,
-    )
-    print(done.stdout)
-    assert "Traceback" not in done.stdout
-    return done
-
-
-def init_and_check(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    written = requorum(directory, "init", *arguments)
-    assert written.returncode == 0, written.stdout
-    words = shlex.split(written.stdout.splitlines()[-1])
-    return requorum(directory, *words[words.index("check") :])
+from tests.rehearsal.init_runs import init_and_check, requorum
 
 
 @pytest.mark.full

@@ -9,6 +9,7 @@ import pytest
 
 from lab import Lab, masters, pods
 from tests.rehearsal.hazards import wait_state
+from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -17,16 +18,10 @@ from tests.rehearsal.runbook_runs import (
     left_behind,
     run,
 )
-from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("how", ["before", "after"])]
-
-
-def killed(lab: Lab, point: str, how: str, inventory: Path | None = None) -> None:
-    done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory, timeout=600)
-    assert done.returncode == -9, done.stdout
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 
 from lab import Lab, writer
 from tests.rehearsal.hazards import edited, recovers
-from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_uncommitted_writes
+from tests.rehearsal.stale_members import LOST, SURVIVOR, with_uncommitted_writes
 
 
 @pytest.mark.full

@@ -16,6 +16,7 @@ from requorum.etcd.bump import MARGIN
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
+from tests.rehearsal.init_runs import init_and_check
 from tests.rehearsal.kubeadm_clusters import (
     VERSION,
     ApiLoad,
@@ -33,7 +34,6 @@ from tests.rehearsal.real_oc import assert_probes_work
 from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_outcome, declared_lost, not_undone, run
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_init import init_and_check
 
 LOST, SURVIVOR = ["cp-0", "cp-1"], "cp-2"
 MANIFEST = f"{MANIFESTS}/etcd.yaml"

@@ -7,8 +7,8 @@ import pytest
 from lab import Lab, checksums, saved
 from lab.spec import WITH_DEFINITION
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.engines import assert_survives_recreation, etcd_processes, lose_quorum
 from tests.rehearsal.runbook_runs import assert_cluster_complete, left_behind, written
-from tests.rehearsal.test_engines import assert_survives_recreation, etcd_processes, lose_quorum
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("topology", WITH_DEFINITION)]
 

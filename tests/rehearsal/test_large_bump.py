@@ -18,12 +18,12 @@ from requorum.audit.plan_comparison import compare
 from requorum.etcd.bump import MARGIN
 from requorum.hosts.changes import sandbox
 from requorum.hosts.procedures.bump.early_copy import SMALLEST_BYTES
+from tests.rehearsal.approvals import approve
+from tests.rehearsal.bumps import LOST, POD, SURVIVOR, assert_recovered, writing
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
 from tests.rehearsal.sabotage import assert_bumped_once, sabotaged
-from tests.rehearsal.test_approved_plans import approve
-from tests.rehearsal.test_bump import LOST, POD, SURVIVOR, assert_recovered, writing
 
 BEGUN = "A second copy is forced and bumped in the background"
 MADE_AGAIN = "The copy that was begun in the background is made again"

@@ -9,6 +9,7 @@ import pytest
 
 from lab import Lab, checksums, layout_files, layouts
 from lab.spec import Host
+from tests.rehearsal.kill_points import kill_at
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -17,7 +18,7 @@ from tests.rehearsal.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.sabotage import LOST, sabotaged
+from tests.rehearsal.sabotage import LOST
 
 Labs = Callable[..., Lab]
 State = dict[str, dict[str, str]]
@@ -29,12 +30,6 @@ JOINER_EDITED = "test_join[etcd-1.example.com] change 2"
 _MEMBER = r"[\w.-]+=https?://[\d.]+:2380"
 _ALL_MEMBERS = re.compile(rf"{_MEMBER}(?:,(?:\\\n)?{_MEMBER})+")
 _NEW = re.compile(r"^([^#\n]*initial.cluster.state\W+)new\b", re.IGNORECASE | re.MULTILINE)
-
-
-def kill_at(lab: Lab, point: str) -> None:
-    """Run the runbook, and kill it with SIGKILL right after the command at `point`."""
-    done = sabotaged(lab, {"point": point, "how": "after"})
-    assert done.returncode == -9, done.stdout
 
 
 def with_sorted_members(text: str) -> str:

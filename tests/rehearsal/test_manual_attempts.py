@@ -14,10 +14,10 @@ from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
 from lab.parallel import in_parallel
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, inventory_with_survivor, put, stop
+from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
-from tests.rehearsal.test_interrupted_steps import killed
 from tests.stored_keys import keys_at
 
 pytestmark = pytest.mark.full

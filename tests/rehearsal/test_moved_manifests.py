@@ -9,10 +9,7 @@ import pytest
 from lab import Lab, masters, pods
 from requorum.hosts.launchers.facts.runtime import ASIDE
 from tests.rehearsal.hazards import put
-from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
-from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_masters import assert_masters_serve
-from tests.rehearsal.test_runtimes import (
+from tests.rehearsal.image_runtimes import (
     MANIFEST,
     assert_recovered,
     files,
@@ -21,6 +18,9 @@ from tests.rehearsal.test_runtimes import (
     remove_exited_containers,
     survivor_of,
 )
+from tests.rehearsal.openshift_masters import assert_masters_serve
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full

@@ -10,11 +10,12 @@ import pytest
 
 from lab import Lab, writer
 from requorum.audit.journal.file import Entry
-from tests.rehearsal.hazards import firewall, partition
-from tests.rehearsal.killed_runs import Point, changes, stopped
+from tests.rehearsal.hazards import partition
+from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.meetings import remove_firewall, run_with_pause
+from tests.rehearsal.old_quorums import THIRTY_OLD_KEYS, assert_fences_and_stops, start_old_quorum, write_to_old_quorum
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
-from tests.rehearsal.test_stale_members import (
+from tests.rehearsal.stale_members import (
     LOST,
     RESTORED,
     SURVIVOR,
@@ -25,9 +26,6 @@ from tests.rehearsal.test_stale_members import (
 )
 
 Labs = Callable[..., Lab]
-
-THIRTY_OLD_KEYS = "keys differ: 30 only on"
-"""How step 47 reports the writes of the old quorum."""
 
 
 @pytest.mark.full
@@ -63,29 +61,6 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
         lab3.run(SURVIVOR, "systemctl start etcd")
     assert_cluster_complete(lab3, writes, [SURVIVOR])
     assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
-
-
-def start_old_quorum(lab: Lab, hosts: list[str]) -> None:
-    """Cut the survivor off, boot these hosts, and write 30 keys to the quorum that they form."""
-    firewall(lab, lab.hosts[0].short, both_ways=True)
-    lab.boot(*hosts)
-    write_to_old_quorum(lab, hosts)
-
-
-def write_to_old_quorum(lab: Lab, hosts: list[str]) -> None:
-    """Wait until these hosts form the old quorum, and write 30 keys to it."""
-    lab.wait_healthy(hosts)
-    for number in range(30):
-        lab.etcdctl(hosts[0], "put", f"old/{number}", "theirs")
-
-
-def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
-    """Assert that a run fences the removed members first, then stops at the firewall that keeps them from joining."""
-    done = run(lab, inventory=inventory)
-    assert_outcome(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "[peer-port-blocked]"])
-    assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_stale_member"}
-    for host in old:
-        assert not lab.run(host, "pidof etcd", check=False).stdout
 
 
 @pytest.mark.full

@@ -12,12 +12,12 @@ import pytest
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited, empty, firewall, stop
+from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, enable_auth
 from tests.rehearsal.meetings import remove_firewall
 from tests.rehearsal.patroni_clusters import LEADER_KEY, PACKAGES, PATRONICTL, Patroni
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_outcome, not_undone, run
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, enable_auth
 
 pytestmark = pytest.mark.full
 

@@ -6,11 +6,11 @@ import pytest
 
 from lab import Lab, images
 from lab.podman import QUADLETS
+from tests.rehearsal.compose_advice import AS_YAML, advised
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.engines import assert_recovered, etcd_processes, lose_quorum
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import run, written
-from tests.rehearsal.test_compose import AS_YAML, advised
-from tests.rehearsal.test_engines import assert_recovered, etcd_processes, lose_quorum
 
 pytestmark = pytest.mark.full
 QUADLET = f"{QUADLETS}/etcd.container"

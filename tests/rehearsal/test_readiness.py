@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, checksums, flannel, masters
+from tests.rehearsal.ansible_inventories import Inventories
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import firewall
 from tests.rehearsal.runbook_runs import Done, assert_outcome, broken, run
-from tests.rehearsal.test_ansible_inventory import Inventories
 
 WITH_MASTERS = ("static-pod", "colocated")
 NEW_CONNECTIONS = "tcp flags & (syn | ack) == syn drop"

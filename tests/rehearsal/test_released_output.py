@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab
-from tests.plugin.test_automation import document_of, samples
+from tests.plugin.machine_output import document_of, samples
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
 from tests.rehearsal.released_runs import Release, python_in, sampled
 from tests.rehearsal.restores import back_up, fill, put

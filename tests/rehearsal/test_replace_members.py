@@ -7,33 +7,15 @@ import pytest
 from lab import Lab, wait
 from lab.kubelet import MANIFESTS
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.degraded_clients import Clients
 from tests.rehearsal.hazards import assert_never_forced, change_a_value, healthy_with_writes, refused, start, stop
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
 from tests.rehearsal.restores import assert_refused, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
 from tests.rehearsal.steady_load import unexpected_errors
-from tests.rehearsal.test_degraded import Clients
+from tests.rehearsal.torn_pages import DB, tear_a_page, wait_for_log, zero_pages
 
-DB = "/var/lib/etcd/member/snap/db"
 CRASHES = "etcd crashes on its data"
-
-
-def zero_pages(text: str) -> str:
-    """Return a script that wipes every page of the database that contains a text."""
-    return f"""for at in $(grep -abo '{text}' {DB} | cut -d: -f1); do
-  dd if=/dev/zero of={DB} bs=4096 seek=$((at / 4096)) count=1 conv=notrunc status=none
-done"""
-
-
-def wait_for_log(lab: Lab, host: str, text: str, log: str = "journalctl -u etcd") -> None:
-    wait.until(lambda: text in lab.run(host, f"{log} | grep -a '{text}' || true").stdout, f"etcd logs {text}", 90, 0.5)
-
-
-def tear_a_page(lab: Lab, host: str) -> None:
-    stop(lab, [host])
-    lab.run(host, zero_pages("value 7 "))
-    start(lab, [host])
-    wait_for_log(lab, host, "panic: ")
 
 
 def assert_repaired(lab: Lab, done: Done, verdict: str, *says: str) -> None:

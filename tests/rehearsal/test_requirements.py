@@ -10,9 +10,9 @@ from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import LOST, empty, recovers, refused
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, enable_auth, with_auth
 from tests.rehearsal.restores import assert_succeeded, back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
-from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, enable_auth, with_auth
 
 pytestmark = pytest.mark.full
 

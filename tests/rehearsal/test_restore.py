@@ -9,9 +9,12 @@ import pytest
 
 from lab import Lab, checksums, masters, wait, writer
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, assert_no_secret, enable_auth, with_auth
+from tests.rehearsal.openshift_masters import assert_masters_serve, cached_services, create_service
 from tests.rehearsal.restores import (
     KEYS,
     LATE_KEY,
+    MOVED_ASIDE,
     assert_refused,
     assert_restored,
     assert_succeeded,
@@ -33,17 +36,7 @@ from tests.rehearsal.runbook_runs import (
     not_undone,
     run,
 )
-from tests.rehearsal.test_hazards_users import (
-    BY_PASSWORD,
-    EXPORTED,
-    ROOT,
-    assert_no_secret,
-    enable_auth,
-    with_auth,
-)
-from tests.rehearsal.test_masters import assert_masters_serve, cached_services, create_service
 
-MOVED_ASIDE = "openshift-backup-requorum-*/*"
 STAGES = (
     "test_try_snapshot[bastion] read 4",
     "test_write_marker[etcd-1.example.com] change 1",

@@ -9,19 +9,19 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, writer
+from tests.rehearsal.image_runtimes import RUNTIMES, given
 from tests.rehearsal.killed_runs import Point, frozen
 from tests.rehearsal.meetings import pause_at, remove_firewall, run_with_pause
+from tests.rehearsal.old_quorums import THIRTY_OLD_KEYS, assert_fences_and_stops, start_old_quorum
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, for_saboteur, run
-from tests.rehearsal.test_old_quorum import THIRTY_OLD_KEYS, assert_fences_and_stops, start_old_quorum
-from tests.rehearsal.test_runtimes import RUNTIMES, given
-from tests.rehearsal.test_stale_members import (
+from tests.rehearsal.stale_members import (
     LOST,
     SURVIVOR,
     assert_rejoined,
     boot_until_rejected,
     power_off_and_declare_lost,
 )
-from tests.rehearsal.test_static_pods import set_times
+from tests.rehearsal.static_pods import set_times
 
 pytestmark = pytest.mark.full
 

@@ -9,9 +9,9 @@ import pytest
 
 from lab import Lab
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.init_runs import init_and_check
 from tests.rehearsal.released_runs import Release
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, run, written
-from tests.rehearsal.test_init import init_and_check
 from tests.releases import FOURTH
 
 

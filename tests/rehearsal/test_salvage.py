@@ -12,10 +12,12 @@ from lab import Lab, kubernetes, wait
 from tests import database_damage
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, assert_no_secret, enable_auth, with_auth
 from tests.rehearsal.lost_keys import with_damaged_pages
 from tests.rehearsal.restores import (
     KEYS,
     LATE_KEY,
+    MOVED_ASIDE,
     Original,
     assert_refused,
     assert_restored,
@@ -30,8 +32,6 @@ from tests.rehearsal.restores import (
     run_unchanged,
 )
 from tests.rehearsal.runbook_runs import assert_outcome, assert_undone, run
-from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, assert_no_secret, enable_auth, with_auth
-from tests.rehearsal.test_restore import MOVED_ASIDE
 
 DAMAGE = {
     "wal-crc": "LC_ALL=C sed -i s,/rehearsal/000020,/rehearsal/x00020, wal/*.wal",

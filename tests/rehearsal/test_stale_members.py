@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -14,7 +12,7 @@ from lab.writer import Write
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import HostAwaited
 from requorum.hosts.launchers.facts.service import FORCE_ENVIRONMENT
-from tests.rehearsal.hazards import assert_never_forced, firewall, force_without_election, refused, wait_state
+from tests.rehearsal.hazards import assert_never_forced, firewall, force_without_election, refused
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.meetings import pause_at, remove_firewall, run_with_pause
 from tests.rehearsal.runbook_runs import (
@@ -25,39 +23,27 @@ from tests.rehearsal.runbook_runs import (
     declared_lost,
     left_behind,
     run,
-    state,
     written,
 )
-from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.stale_members import (
+    DO_NOT_FORCE,
+    LOST,
+    RESTORED,
+    SURVIVOR,
+    Labs,
+    assert_fenced_last,
+    assert_rejoined,
+    boot_until_rejected,
+    killed,
+    lab_and_lost,
+    power_off_and_declare_lost,
+    with_uncommitted_writes,
+)
 
-Labs = Callable[..., Lab]
-
-SURVIVOR = "etcd-0"
-LOST = ["etcd-1", "etcd-2"]
 FORCE = f"test_force_new_cluster[{SURVIVOR}.example.com]"
 FORCE_IS_SET = f"{FORCE} change 7"
 """After this change, etcd's next start uses --force-new-cluster. The next change starts it."""
 FORCED_START = f"{FORCE} change 8"
-DO_NOT_FORCE = (
-    "Do not force a new cluster manually. To undo the changes so far, run `pytest runbook/ --abort --inventory"
-)
-REVISIONS_NOTE = re.compile(
-    r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
-)
-"""Matches the note of step 47, however it is wrapped, and captures the host."""
-RESTORED = "Every host is back in its original state."
-
-
-def lab_and_lost(labs: Labs, members: int) -> tuple[Lab, list[str]]:
-    """Return a lab with that many members, and all its hosts except the survivor."""
-    lab = labs() if members == 3 else labs(members=members)
-    return lab, [host.short for host in lab.hosts[1:]]
-
-
-def power_off_and_declare_lost(lab: Lab, folder: Path, lost: list[str] = LOST) -> tuple[list[Write], Path]:
-    """Power these hosts off and declare them lost. Return the writes and the inventory."""
-    writes = broken(lab, lost, "dead")
-    return writes, declared_lost(lab, lost, folder / "inventory.yaml")
 
 
 def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) -> None:
@@ -72,12 +58,6 @@ def assert_refuses_to_force(done: Done, *says: str) -> None:
     """Assert that the run stopped before the forced start, and said what to do."""
     assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[*says, DO_NOT_FORCE])
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
-
-
-def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
-    """Kill a run with SIGKILL just before or after this change."""
-    done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory)
-    assert done.returncode == -9, done.stdout
 
 
 # Before the forced start
@@ -293,22 +273,6 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
 # Between step 41 and the forced start. The survivor's WAL marks entries as committed that no other member has.
 
 
-def with_uncommitted_writes(lab: Lab, folder: Path) -> tuple[list[Write], Path]:
-    """Give the survivor 12 uncommitted writes that no other member has, power all hosts off, and boot it alone."""
-
-    def make() -> list[Write]:
-        writes = written(lab)
-        lab.lead(SURVIVOR)
-        in_parallel(lambda host: lab.run(host, "kill -STOP $(pidof etcd)"), LOST)
-        put = lambda n: lab.etcdctl(SURVIVOR, "--command-timeout=2s", "put", f"alone/{n}", "x", check=False)  # noqa: E731
-        in_parallel(put, range(12))
-        lab.power_off(SURVIVOR, *LOST)
-        lab.boot(SURVIVOR)
-        return writes
-
-    return state(lab, "a-tail-of-its-own", make), declared_lost(lab, LOST, folder / "inventory.yaml")
-
-
 def is_down(lab: Lab) -> bool:
     return not lab.run(SURVIVOR, "pidof etcd", check=False).stdout
 
@@ -390,31 +354,6 @@ def test_an_interrupted_forced_start_loses_to_newer_data(lab3: Lab, tmp_path: Pa
 
 
 # After the forced start
-
-
-def boot_until_rejected(lab: Lab, old: list[str]) -> None:
-    """Boot these hosts, and wait until their etcd has reached the survivor and exited."""
-    lab.boot(*old)
-    for host in old:
-        wait_state(lab, host, "inactive")
-
-
-def assert_fenced_last(lab: Lab, done: Done, old: list[str]) -> None:
-    """Assert that the run during which these hosts came back has fenced them."""
-    for host in old:
-        assert f"{host}.example.com came back and is now fenced" in done.flat
-        assert not lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout
-
-
-def assert_rejoined(lab: Lab, done: Done, writes: list[Write], old: list[str], *says: str) -> None:
-    """Assert that all hosts are members, and that the run reported both revisions for each host in `old`."""
-    number = len(lab.hosts)
-    assert_outcome(
-        done, exit=0, outcome="recovered", verdict="unfinished", says=[f"{number} of {number} members", *says]
-    )
-    assert sorted(REVISIONS_NOTE.findall(done.output)) == [f"{host}.example.com" for host in old], done.output
-    assert_cluster_complete(lab, writes)
-    assert left_behind(lab) == []
 
 
 @pytest.mark.full

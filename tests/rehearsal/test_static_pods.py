@@ -12,6 +12,7 @@ from lab import Lab, LabError, images, masters, pods, wait
 from lab.parallel import in_parallel
 from lab.shell import Completed
 from lab.spec import Host
+from tests.rehearsal.static_pods import is_etcd_running, set_times
 
 Labs = Callable[..., Lab]
 FOLDER = f"/{pods.FOLDER}"
@@ -46,18 +47,6 @@ def lab(labs: Labs) -> Lab:
 def container_id(lab: Lab, host: Host, name: str = "etcd") -> str:
     """Return the ID of the running container with this name; empty if there is none."""
     return lab.run(host, LIST.format(name)).stdout.strip()
-
-
-def is_etcd_running(lab: Lab, host: Host) -> bool:
-    return lab.run(host, "pidof etcd", check=False).returncode == 0
-
-
-def set_times(lab: Lab, *hosts: Host, **seconds: float) -> None:
-    """Shorten the node service's timings and restart it. The restart leaves containers running."""
-    text = str(pods.timing(**seconds).content)
-    for host in hosts:
-        lab.run(host, f"mkdir -p $(dirname /{pods.TIMING}) && cat > /{pods.TIMING}", stdin=text)
-        lab.run(host, f"systemctl restart {pods.UNIT}")
 
 
 def node_service_log(lab: Lab, host: Host) -> str:

@@ -23,6 +23,7 @@ from tests.rehearsal.hazards import (
     stop,
     write_conf,
 )
+from tests.rehearsal.kill_points import kill_at
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
@@ -32,7 +33,6 @@ from tests.rehearsal.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.test_layouts import kill_at
 
 GIVE_TO_ROOT = "chown -R root: /var/lib/etcd/member"
 

@@ -14,8 +14,8 @@ import pytest
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION
+from tests.rehearsal.namespaces import APPS, CARTS, SHOP, run_kubectl, send_request
 from tests.rehearsal.runbook_runs import run_installed
-from tests.rehearsal.test_undelete_namespace import APPS, CARTS, SHOP, _kubectl, _request
 
 pytestmark = pytest.mark.full
 
@@ -25,7 +25,7 @@ LISTS = (f"{APPS}/deployments", f"{APPS}/replicasets", f"{SHOP}/secrets", f"{SHO
 
 
 def _uids(lab: Lab, *paths: str) -> set[str]:
-    return {one["metadata"]["uid"] for path in paths for one in _request(lab, path)["items"]}
+    return {one["metadata"]["uid"] for path in paths for one in send_request(lab, path)["items"]}
 
 
 def _create(lab: Lab, path: str, owner: dict[str, Any], **body: object) -> dict[str, Any]:
@@ -36,7 +36,7 @@ def _create(lab: Lab, path: str, owner: dict[str, Any], **body: object) -> dict[
         "uid": owner["metadata"]["uid"],
     }
     metadata = {"name": "one", "ownerReferences": [{**reference, "blockOwnerDeletion": True}]}
-    return _request(lab, path, {"metadata": metadata, **body})
+    return send_request(lab, path, {"metadata": metadata, **body})
 
 
 def _fill(lab: Lab) -> None:
@@ -45,15 +45,15 @@ def _fill(lab: Lab) -> None:
     names = {"plural": "carts", "kind": "Cart"}
     spec = {"group": "example.com", "scope": "Namespaced", "names": names, "versions": [version]}
     definition = {"metadata": {"name": "carts.example.com"}, "spec": spec}
-    _request(lab, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
-    _kubectl(lab, "create namespace shop")
-    _kubectl(lab, "wait --for condition=established crd/carts.example.com")
+    send_request(lab, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    run_kubectl(lab, "create namespace shop")
+    run_kubectl(lab, "wait --for condition=established crd/carts.example.com")
     body = {"apiVersion": "example.com/v1", "kind": "Cart", "metadata": {"name": "one"}}
     # The collector learns of a new kind within 30 seconds. It has done so once it follows the deletion of one.
-    _create(lab, f"{SHOP}/secrets", _request(lab, CARTS, body))
-    _kubectl(lab, "-n shop delete cart one --cascade=foreground")
+    _create(lab, f"{SHOP}/secrets", send_request(lab, CARTS, body))
+    run_kubectl(lab, "-n shop delete cart one --cascade=foreground")
     wait.until(lambda: not _uids(lab, f"{SHOP}/secrets"), "the collector knows the kind", 60, 0.5)
-    cart = _request(lab, CARTS, body)
+    cart = send_request(lab, CARTS, body)
     _create(lab, f"{SHOP}/secrets", cart, stringData={"password": "hunter2"})
     pod = {"nodeSelector": {"no": "node"}, "containers": [{"name": "web", "image": "localhost/web"}]}
     pods = {"selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}}, "spec": pod}}
@@ -66,8 +66,8 @@ def _delete_and_undo(lab: Lab, folder: Path, deletion: str) -> None:
     wait.until(lambda: _uids(lab, f"{SHOP}/pods"), "the controllers have created a pod", 90, 0.5)
     original = _uids(lab, CARTS, *LISTS)
     mark = {"metadata": {"generateName": "mark-"}}
-    revision = int(_request(lab, f"{SHOP}/configmaps", mark)["metadata"]["resourceVersion"])
-    _kubectl(lab, deletion)
+    revision = int(send_request(lab, f"{SHOP}/configmaps", mark)["metadata"]["resourceVersion"])
+    run_kubectl(lab, deletion)
     wait.until(lambda: not _uids(lab, *LISTS, f"{SHOP}/pods"), "the garbage collector has finished", 120, 0.5)
     listed = run_installed(lab, Path(sys.prefix), folder, "history", "--json", "--limit", "100").output
     print(listed)
@@ -77,7 +77,7 @@ def _delete_and_undo(lab: Lab, folder: Path, deletion: str) -> None:
     done = run_installed(lab, Path(sys.prefix), folder, *command[1:], "--confirm", lab.record.spec.name)
     print(done.output)
     assert done.exit == 0
-    _kubectl(lab, "wait --for condition=established crd/carts.example.com")
+    run_kubectl(lab, "wait --for condition=established crd/carts.example.com")
     deadline = time.monotonic() + STAYS
 
     def has_stayed() -> bool:

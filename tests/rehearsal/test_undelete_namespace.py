@@ -30,6 +30,7 @@ from tests.rehearsal.kubeadm_clusters import (
     leftovers,
     process_ids,
 )
+from tests.rehearsal.namespaces import APPS, CARTS, SHOP, run_kubectl, send_request
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run, run_installed
 
@@ -38,32 +39,21 @@ pytestmark = pytest.mark.full
 MANAGER = "kube-controller-manager"
 STAYS = 120
 """The seconds for which the objects must survive the garbage collector."""
-SHOP, APPS = "/api/v1/namespaces/shop", "/apis/apps/v1/namespaces/shop"
-CARTS = "/apis/example.com/v1/namespaces/shop/carts"
 CORE = ("secrets", "configmaps", "serviceaccounts", "services", "persistentvolumeclaims")
 LISTS = (CARTS, f"{APPS}/deployments", f"{APPS}/replicasets", *(f"{SHOP}/{one}" for one in CORE))
-
-
-def _kubectl(lab: Lab, arguments: str) -> None:
-    kubernetes.kubectl(lab, "cp-0", *arguments.split(), timeout=120)
-
-
-def _request(lab: Lab, path: str, body: object = None) -> dict[str, Any]:
-    with closing(kubernetes.api(lab, "cp-0", timeout=30)) as client:
-        return client.request("POST" if body else "GET", path, body)
 
 
 def _objects(lab: Lab) -> dict[str, object]:
     return {
         f"{path}/{meta['name']}": (meta["uid"], meta.get("deletionTimestamp"), one.get("spec"), one.get("data"))
         for path in LISTS
-        for one in _request(lab, path)["items"]
+        for one in send_request(lab, path)["items"]
         for meta in [one["metadata"]]
     }
 
 
 def _uids(lab: Lab, resource: str) -> set[str]:
-    return {one["metadata"]["uid"] for one in _request(lab, f"{SHOP}/{resource}")["items"]}
+    return {one["metadata"]["uid"] for one in send_request(lab, f"{SHOP}/{resource}")["items"]}
 
 
 def _define_carts(lab: Lab) -> None:
@@ -75,7 +65,7 @@ def _define_carts(lab: Lab) -> None:
         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
     }
     definition = {"metadata": {"name": "carts.example.com"}, "spec": spec}
-    _request(lab, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    send_request(lab, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
     with closing(kubernetes.api(lab, "cp-0", timeout=30)) as client:
         wait.until(lambda: client.send("GET", CARTS)[0] == 200, "the API serves the carts", 60, 0.2)
 
@@ -83,17 +73,17 @@ def _define_carts(lab: Lab) -> None:
 def _fill(lab: Lab) -> None:
     """Create the namespace. Its custom resource owns a ConfigMap, and has a finalizer that holds up the deletion."""
     _define_carts(lab)
-    _kubectl(lab, "create namespace shop")
-    _kubectl(lab, "-n shop create secret generic login --from-literal password=hunter2")
-    _kubectl(lab, "-n shop create deployment web --image localhost/web --replicas 2")
-    _kubectl(lab, "-n shop create service clusterip web --tcp 80")
-    _kubectl(lab, "-n shop create service nodeport door --tcp 80 --node-port 30080")
+    run_kubectl(lab, "create namespace shop")
+    run_kubectl(lab, "-n shop create secret generic login --from-literal password=hunter2")
+    run_kubectl(lab, "-n shop create deployment web --image localhost/web --replicas 2")
+    run_kubectl(lab, "-n shop create service clusterip web --tcp 80")
+    run_kubectl(lab, "-n shop create service nodeport door --tcp 80 --node-port 30080")
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "volumeName": "gone"}
-    _request(lab, f"{SHOP}/persistentvolumeclaims", {"metadata": {"name": "data"}, "spec": claim})
+    send_request(lab, f"{SHOP}/persistentvolumeclaims", {"metadata": {"name": "data"}, "spec": claim})
     kind = {"apiVersion": "example.com/v1", "kind": "Cart"}
     cart = {**kind, "metadata": {"name": "one", "finalizers": ["example.com/hold"]}, "spec": {"apples": 3}}
-    owner = {**kind, "name": "one", "uid": _request(lab, CARTS, cart)["metadata"]["uid"]}
-    _request(lab, f"{SHOP}/configmaps", {"metadata": {"name": "owned", "ownerReferences": [owner]}})
+    owner = {**kind, "name": "one", "uid": send_request(lab, CARTS, cart)["metadata"]["uid"]}
+    send_request(lab, f"{SHOP}/configmaps", {"metadata": {"name": "owned", "ownerReferences": [owner]}})
     wait.until(lambda: len(_uids(lab, "pods")) == len(_uids(lab, "configmaps")) == 2, "the controllers act", 90, 0.5)
 
 
@@ -108,7 +98,7 @@ def test_a_deleted_namespace_comes_back_while_the_api_serves(labs: Labs, tmp_pat
 
     _fill(lab)
     original, transient = _objects(lab), _uids(lab, "pods") | _uids(lab, "events")
-    _kubectl(lab, "delete namespace shop --wait=false")
+    run_kubectl(lab, "delete namespace shop --wait=false")
     wait.until(lambda: list(_objects(lab)) == [f"{CARTS}/one"], "only the finalizer is left", 90, 0.5)
     [line] = re.findall(r"requorum (recover .*--undelete-namespace shop.*)", requorum("history").output)
     command = [word for word in shlex.split(line) if word not in ("-i", str(lab.inventory_path))]
@@ -117,9 +107,9 @@ def test_a_deleted_namespace_comes_back_while_the_api_serves(labs: Labs, tmp_pat
     assert refused.exit != 0
     assert "still terminating" in refused.flat
     assert list(_objects(lab)) == [f"{CARTS}/one"]
-    _kubectl(lab, '-n shop patch cart one --type merge -p {"metadata":{"finalizers":null}}')
-    _kubectl(lab, "wait --for delete namespace/shop --timeout 100s")
-    _kubectl(lab, "create service nodeport rival --tcp 80 --node-port 30080")
+    run_kubectl(lab, '-n shop patch cart one --type merge -p {"metadata":{"finalizers":null}}')
+    run_kubectl(lab, "wait --for delete namespace/shop --timeout 100s")
+    run_kubectl(lab, "create service nodeport rival --tcp 80 --node-port 30080")
     del original[f"{SHOP}/services/door"]
     later = create(lab, "cp-0", "later")
 
@@ -137,7 +127,7 @@ def test_a_deleted_namespace_comes_back_while_the_api_serves(labs: Labs, tmp_pat
         return time.monotonic() > deadline
 
     wait.until(has_stayed, "the garbage collector has had its time", STAYS + 30, 5)
-    assert _request(lab, SHOP)["status"]["phase"] == "Active"
+    assert send_request(lab, SHOP)["status"]["phase"] == "Active"
     assert len(_uids(lab, "pods")) == 2
     assert transient.isdisjoint(_uids(lab, "pods") | _uids(lab, "events"))
     assert [name for name in COMPONENTS if process_ids(lab, name, lab.hosts) != processes[name]] == [MANAGER]
@@ -206,7 +196,7 @@ def test_an_encrypted_password_is_back_before_its_operator_misses_it(labs: Labs)
     lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
 
     def secrets() -> dict[str, object]:
-        found = _request(lab, f"{SHOP}/secrets")["items"]
+        found = send_request(lab, f"{SHOP}/secrets")["items"]
         return {one["metadata"]["name"]: (one["metadata"]["uid"], one["data"]) for one in found}
 
     def undelete(*options: str) -> None:
@@ -220,8 +210,8 @@ def test_an_encrypted_password_is_back_before_its_operator_misses_it(labs: Labs)
 
     _encrypt_secrets(lab)
     _define_carts(lab)
-    _kubectl(lab, "create namespace shop")
-    cart = _request(lab, CARTS, {"apiVersion": "example.com/v1", "kind": "Cart", "metadata": {"name": "one"}})
+    run_kubectl(lab, "create namespace shop")
+    cart = send_request(lab, CARTS, {"apiVersion": "example.com/v1", "kind": "Cart", "metadata": {"name": "one"}})
     with closing(kubernetes.api(lab, "cp-0", timeout=30)) as client:
         for number in range(140):
             client.request("POST", f"{SHOP}/secrets", _secret(f"other-{number}", cart))
@@ -231,10 +221,10 @@ def test_an_encrypted_password_is_back_before_its_operator_misses_it(labs: Labs)
         assert stored.value.startswith(b"k8s:enc:aescbc:")
         source = f"--from-revision={stored.mod_revision}"
 
-        _kubectl(lab, "delete namespace shop --timeout 110s")
+        run_kubectl(lab, "delete namespace shop --timeout 110s")
         undelete("--undelete-namespace=shop", source)
 
-        _kubectl(lab, "-n shop delete cart one")
+        run_kubectl(lab, "-n shop delete cart one")
         wait.until(lambda: not secrets(), "the garbage collector deletes the Secrets", 120, 0.5)
         options = "--undelete=/registry/example.com/carts/shop/one", "--undelete=/registry/secrets/shop/", source
         kill_after(lab, "StopComponents", *options)

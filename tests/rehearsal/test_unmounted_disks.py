@@ -9,6 +9,7 @@ import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.hazards import start
+from tests.rehearsal.image_runtimes import given, lost_hosts, survivor_of
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
@@ -18,8 +19,7 @@ from tests.rehearsal.runbook_runs import (
     left_behind,
     run,
 )
-from tests.rehearsal.test_runtimes import given, lost_hosts, survivor_of
-from tests.rehearsal.test_stale_members import DO_NOT_FORCE
+from tests.rehearsal.stale_members import DO_NOT_FORCE
 
 Labs = Callable[..., Lab]
 MEMBER = "/var/lib/etcd/member"

@@ -11,7 +11,6 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.etcd.bump import DatabaseBump
-from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import parse_keys
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import parse_forced_copy
@@ -26,18 +25,12 @@ from requorum.offline.backups.key_store import SnapshotStore
 from requorum.run.change import ChangeFailedError
 from requorum.run.verdict import Verdict
 from tests.tail import tail_host
-from tests.tail.members import BUMP, KEYS, FakeRemote, ctl, everything, put
+from tests.tail.bumped_copies import FakeHost, copy_revision, stop_and_stage
+from tests.tail.member_facts import facts_of
+from tests.tail.members import BUMP, KEYS, ctl, everything, put
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.test_copy_comparison import facts_of
-from tests.tail.test_permissions import NOBODY, ROOT, Etcdctl
+from tests.tail.users import NOBODY, ROOT, Etcdctl
 from tests.unit.builders import inventory
-
-
-class FakeHost(FakeRemote):
-    """Other tests run etcd on this machine too, so this host does not look for running ones."""
-
-    def run(self, script, *, seconds, stdin=b"", **_):
-        return super().run(script.replace("! etcd_lives", "true"), seconds=seconds, stdin=stdin)
 
 
 def join(cluster: Cluster, member: Member) -> Member:
@@ -46,19 +39,6 @@ def join(cluster: Cluster, member: Member) -> Member:
     joiner.start([member, joiner], state="existing")
     until("the new member", joiner.serves)
     return joiner
-
-
-def stop_and_stage(member: Member, force: bump.Force | None = None) -> Path:
-    member.process.terminate()
-    member.process.wait(60)
-    snap, wal, staging = member.data / "member/snap", member.data / "member/wal", member.folder / "bump"
-    original = (snap / "db").read_bytes()
-    paths = map(str, (snap, wal, staging, member.folder / "scratch"))
-    record, report = DatabaseBump(0, 0, BUMP), str(member.folder / "report")
-    change = bump.StageBump("etcd-0", *paths, record, member.name, (), member.etcd.version, force=force, report=report)
-    assert change.do(FakeHost(member))
-    assert (snap / "db").read_bytes() == original
-    return staging.with_suffix(".staged")
 
 
 @pytest.mark.parametrize("was_compacted", [False, pytest.param(True, marks=pytest.mark.full)])
@@ -227,11 +207,6 @@ def check_login(member: Member, auth: EtcdAuth | None) -> tuple[bool, list[str]]
     diagnosis = HostDiagnosis(Verdict.LOST, (), survivor=facts.name, members=(facts.name,))
     is_enabled, problems = LoginCheck(auth, {facts.name: host}, {facts.name: facts}, diagnosis).run()
     return is_enabled, [problem.code for problem in problems]
-
-
-def copy_revision(member: Member, to: Path) -> int:
-    member.copy_database(to)
-    return read_image(to.read_bytes()).revision
 
 
 def test_copy_that_is_not_bumped_is_not_staged(etcds: list[Etcd], tmp_path: Path, monkeypatch) -> None:

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from requorum import cli
+from tests.tail.copies import stop_and_copy
 from tests.tail.members import ctl, put, save
 from tests.tail.tail_cluster import Cluster, Etcd
-from tests.tail.test_sources import stop_and_copy
-from tests.unit.plugin.output.test_history_cascades import OWNERS, deleted_definition
+from tests.unit.plugin.output.cascades import OWNERS, deleted_definition
 
 
 @pytest.mark.parametrize("source", ["data", "lone.db"])

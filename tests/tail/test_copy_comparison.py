@@ -14,13 +14,12 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.backup import CopyTree
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.survey.comparisons import hashes as copy_comparison
 from requorum.hosts.survey.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.remote import Remote
+from tests.tail.member_facts import facts_of
 from tests.tail.members import BUMP, FakeRemote, ctl, filled, put, restored, save
 from tests.tail.tail_cluster import Etcd, Member
-from tests.unit.builders import conf, facts, machine
 
 BY_HASHKV, BY_CHECKSUM = "endpoint hashkv", "| cksum"
 
@@ -28,12 +27,6 @@ BY_HASHKV, BY_CHECKSUM = "endpoint hashkv", "| cksum"
 @pytest.fixture(autouse=True)
 def no_database_is_small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(copy_comparison, "SMALL_BYTES", 0)
-
-
-def facts_of(member: Member) -> HostFacts:
-    version = member.etcd.version
-    versions = machine(0, etcd_version=version, etcdctl_version=version)
-    return facts(0, machine=versions, conf=conf(0, ETCD_DATA_DIR=str(member.data)))
 
 
 def confirmed_by(member: Member, snapshot: Snapshot, bumped_to: int = 0, size: int = 0) -> str:

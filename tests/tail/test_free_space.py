@@ -13,7 +13,7 @@ from requorum.hosts.procedures.quota.changes import Compact, Defragment
 from requorum.hosts.procedures.quota.facts import SIZES_COMMAND, parse_sizes
 from tests.tail.members import FakeRemote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.test_hash_of_keys import put
+from tests.tail.writes import put
 
 SHAPES = {"/registry/pods/": (300, 2100), "/registry/events/": (1000, 300), "/big/": (2, 100_000), "\0": (1, 0)}
 """The number of keys and the size of their values, by prefix."""

@@ -13,6 +13,7 @@ from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.hosts.facts.state import key_pages
 from requorum.hosts.facts.state.api import checksum_command, hash_command
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.writes import put
 
 KEYS = 1500
 AWKWARD = ("a line\n", "'quoted' $HOME `x` \\", '{"key":"eA==","more":true', "é\t")
@@ -25,17 +26,6 @@ def hash_of(member: Member, revision: int, *, of_keys: bool = True) -> subproces
     return subprocess.run(
         ["bash", "-c", command], input=BOUNDS, env=env, capture_output=True, text=True, timeout=120, check=False
     )
-
-
-def put(member: Member, pairs: dict[str, str]) -> int:
-    """Put keys in transactions, which is faster than one at a time, and return the revision."""
-    client, left = member.client(30), [{"key": b64(k.encode()), "value": b64(v.encode())} for k, v in pairs.items()]
-    revision = 0
-    while left:
-        now, left = left[:100], left[100:]
-        result = client.call("kv/txn", success=[{"request_put": one} for one in now])
-        revision = int(result["header"]["revision"])
-    return revision
 
 
 def equal_hash(members: list[Member], revision: int, *, of_keys: bool = True) -> Hash:

@@ -19,9 +19,10 @@ from requorum.etcd.storage.ancestry import is_produced_by
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.wal.log import LogReader
 from requorum.etcd.storage.wal.remains import read_remains
+from tests.tail.starts import is_able_to_start
+from tests.tail.stops import stop
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.tail.tail_load import Writer
-from tests.tail.test_startup import is_able_to_start
 
 Inspect = Callable[..., tuple[dict[str, Any], str]]
 KEYS, VALUE = 61, b"confidential" * 100
@@ -84,11 +85,6 @@ DAMAGE = {  # how to cause it, the exit code, and whether etcd starts
     "one meta page": (lambda member: overwrite(member / "snap/db", 4096 + 64, b"XXXX"), 1, "yes"),
     "no meta pages": (lambda member: overwrite(member / "snap/db", 0, bytes(8192)), 1, "no"),
 }
-
-
-def stop(member: Member) -> None:
-    member.process.terminate()
-    member.process.wait(60)
 
 
 def fill(member: Member) -> None:

@@ -31,10 +31,10 @@ from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 from tests.unit.cluster_pki import ROOT
 from tests.unit.local_shell import LocalShell
-from tests.unit.procedures.certificates.test_changes import CERT, install, prepare_signed
-from tests.unit.procedures.certificates.test_kubeadm import Node
-from tests.unit.procedures.certificates.test_served import check_presented_chain
-from tests.unit.procedures.certificates.test_shapes import SEPARATE, Member, check_content_is_kept
+from tests.unit.procedures.certificates.installs import CERT, install, prepare_signed
+from tests.unit.procedures.certificates.kubeadm_node import Node
+from tests.unit.procedures.certificates.served_chains import check_presented_chain
+from tests.unit.procedures.certificates.shapes import SEPARATE, Member, check_content_is_kept
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the programs are kept with the lab's")
 

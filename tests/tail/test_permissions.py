@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -15,23 +13,7 @@ from tests.tail import tail_host
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.tail_host import PREDICTED, CommandResult, LocalHost, facts_of, kept, read
 from tests.tail.tail_images import commit_below
-
-ROOT, APP, NOBODY = "root:a pass:word", "app:other", ""
-
-
-@dataclass
-class Etcdctl:
-    member: Member
-
-    def __call__(self, user: str, *words: str, stdin: str = "") -> str:
-        """Return the output, or "" if etcd refuses."""
-        line = [self.member.etcd.folder / "etcdctl", f"--endpoints=127.0.0.1:{self.member.client_port}", *words]
-        variables = {"ETCDCTL_API": "3", **({"ETCDCTL_USER": user} if user else {})}
-        done = subprocess.run(line, input=stdin, env=variables, capture_output=True, text=True, check=False, timeout=60)
-        return "" if done.returncode else done.stdout
-
-    def each(self, user: str, *commands: str) -> list[bool]:
-        return [bool(self(user, *command.split())) for command in commands]
+from tests.tail.users import APP, NOBODY, ROOT, Etcdctl
 
 
 def write_with_refusals(ctl: Etcdctl) -> None:

@@ -12,14 +12,10 @@ import pytest
 from requorum.hosts.facts.machine import running
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import RunningEtcd
+from tests.tail.ports import free_ports
 from tests.unit import builders
 
 FILE_LIMIT = 200
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 class Member:

@@ -18,10 +18,11 @@ from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.plugin.output.history import describe_history
 from requorum.remote import LocalDiskFullError
 from requorum.run.snapshots import search
+from tests.tail.bumped_copies import stop_and_stage
+from tests.tail.copies import stop_and_copy
 from tests.tail.members import BUMP, ctl, everything, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.tail_load import Writer
-from tests.tail.test_bump import stop_and_stage
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.procedures.restore.fake_hosts import FakeHosts, FakeRemote
 
@@ -46,13 +47,6 @@ class Recorded:
 def state(member: Member) -> tuple[int, int]:
     found = everything(member)
     return int(found["header"]["revision"]), int(found.get("count", 0))
-
-
-def stop_and_copy(member: Member, to: Path) -> Path:
-    member.process.terminate()
-    member.process.wait(60)
-    os.truncate(member.data / "member/wal" / FIRST, 1 << 20)  # only zeros follow
-    return shutil.copytree(member.data, to, ignore=shutil.ignore_patterns("*.tmp"))
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.starts import is_able_to_start
+from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 from tests.tail.tail_host import LocalHost, facts_of, read
 
 _PURGE = "rm ${wals[0]}"
@@ -42,15 +43,6 @@ def fill(member: Member) -> None:
         client.call("kv/txn", success=[put])
     member.process.terminate()
     member.process.wait(60)
-
-
-def is_able_to_start(member: Member) -> bool:
-    member.start([member])
-    try:
-        until("etcd to serve or to exit", lambda: member.process.poll() is not None or member.serves())
-        return member.process.poll() is None
-    finally:
-        member.kill()
 
 
 @pytest.mark.full

@@ -30,7 +30,7 @@ from requorum.k3s import api as k3s_api
 from requorum.plugin import fixtures, hooks, outcome
 from requorum.statefulset import api as statefulset_api
 from tests.releases import PROJECT
-from tests.unit.docs.test_step_table import DIRECTORIES, names_of
+from tests.unit.docs.shipped_steps import DIRECTORIES, names_of
 
 APIS = {"": api, "statefulset ": statefulset_api, "k3s ": k3s_api}
 """The modules that steps import, by the prefix of their two parts in a recorded file."""

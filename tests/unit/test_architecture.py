@@ -167,6 +167,12 @@ def test_every_shell_script_that_is_named_exists() -> None:
     assert [name for name in named if not (PROJECT / "requorum" / name).is_file()] == []
 
 
+def test_nothing_imports_from_a_module_of_tests() -> None:
+    """A shared helper has a module of its own, so that a file of tests can be changed or removed by itself."""
+    test_import = re.compile(r"(from|import) tests[\w.]*\.test_|from tests[\w.]* import (\([^)]*|.*)\btest_")
+    assert [path for path in files("tests", "bench") if test_import.search(path.read_text("utf-8"))] == []
+
+
 def test_every_package_says_what_belongs_there() -> None:
     for directory in {path.parent for path in files("requorum")}:
         assert ast.get_docstring(nodes(directory / "__init__.py")[0]), directory

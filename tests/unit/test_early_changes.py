@@ -40,10 +40,10 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.hazards.test_deleted_data import DELETED, gone, with_open_files
+from tests.unit.diagnosis.hazards.deleted_files import DELETED, gone, with_open_files
 from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.test_manual_edits import DOCKER
-from tests.unit.runtimes.test_data_only import in_container
+from tests.unit.diagnosis.observed_members import DOCKER
+from tests.unit.runtimes.data_only_hosts import in_container
 
 FENCE = Decisions(fence=True)
 

@@ -28,8 +28,8 @@ from runbook import (
 )
 from tests.unit.builders import conf, emptied, leaderless, name, names
 from tests.unit.local_shell import LocalShell
-from tests.unit.platforms.ansible import test_fixture as ansible
-from tests.unit.platforms.kubernetes.test_steps import Plan, stacked
+from tests.unit.platforms.ansible import ansible_machine as ansible
+from tests.unit.platforms.kubernetes.planned_steps import Plan, stacked
 
 RUNBOOK = Path(test_abort.__file__).parent
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.cli.explain import PAGE, read_explanations, split_kinds
-from tests.unit.docs.test_links import SOURCE
+from tests.unit.docs.sources import SOURCE
 
 TESTS = Path(__file__).parents[1]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
@@ -106,7 +106,7 @@ def test_every_code_appears_in_a_test() -> None:
     codes = set(KINDS) - of_kind("retired")
     assert codes
     for directory in ("unit", "plugin"):
-        for path in (TESTS / directory).rglob("test_*.py"):
+        for path in (TESTS / directory).rglob("*.py"):  # A shared helper may have the assertion.
             source = path.read_text(encoding="utf-8")
             if any(code in source for code in codes):  # parsing every file would take seconds
                 codes -= codes_in(source)

@@ -15,6 +15,7 @@ from requorum.statefulset.facts.marker import LAST_RESTORE, PLAIN_RESTORE, descr
 from requorum.statefulset.facts.objects import OWNER_LABEL, PURPOSE_LABEL
 from tests.releases import RELEASES, SEVENTH, SIXTH, check_out
 from tests.unit.statefulset.builders import workload
+from tests.unit.stored_values import assert_keeps
 
 # The release runs this. No field has its default, so a field that is no longer read makes a difference.
 WRITER = """
@@ -57,18 +58,6 @@ print(json.dumps({fence.FENCE: fenced.text(), marker.MARKER: unfinished.text()})
 def stored(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     checkout = check_out(request.param, tmp_path_factory.mktemp("released"), "requorum")
     return json.loads(subprocess.check_output([sys.executable, "-c", WRITER], cwd=checkout))
-
-
-def assert_keeps(now: Any, then: Any) -> None:
-    """Assert that two JSON documents are equal, except for the fields that only `now` has."""
-    if isinstance(then, dict):
-        for name, value in then.items():
-            assert_keeps(now[name], value)
-    elif isinstance(then, list):
-        for new, old in zip(now, then, strict=True):
-            assert_keeps(new, old)
-    else:
-        assert now == then
 
 
 def test_the_marker_is_read_whole_at_every_stage(stored: dict[str, Any]) -> None:

@@ -13,7 +13,7 @@ from requorum.offline.backups.format import parse_manifest
 from requorum.offline.backups.landmarks import read_landmarks
 from tests.releases import EIGHTH, RELEASES, check_out
 from tests.unit.facts.samples import Sample
-from tests.unit.test_released_annotations import assert_keeps
+from tests.unit.stored_values import assert_keeps
 
 # The release runs this, with the path of a snapshot.
 WRITER = """

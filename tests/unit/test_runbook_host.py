@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from importlib import import_module
 from pathlib import Path, PurePosixPath
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from typing import Any, get_type_hints
 
 import pytest
@@ -26,6 +26,7 @@ from requorum.run.roles import CONTROL_NODE
 from requorum.run.unknown import MissingFactError
 from runbook import test_2_backup, test_5_rejoin, test_stale_members
 from tests.unit.builders import conf, emptied, inventory, leaderless, survey
+from tests.unit.idle_steps import without_action
 from tests.unit.local_shell import LocalShell
 
 MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
@@ -53,12 +54,6 @@ def local_host(**facts: object) -> Any:
     host: Any = TestinfraHost(LocalRunner("etcd-0", lambda _: None))
     host.name, host.facts, host.etcd = "etcd-0", SimpleNamespace(**facts), SimpleNamespace(is_fenced=lambda: True)
     return host
-
-
-def without_action(monkeypatch: pytest.MonkeyPatch, module: ModuleType) -> None:
-    """Run a module's steps outside the plugin, with an executor that applies nothing."""
-    for phase in ("precondition", "action", "postcondition"):
-        monkeypatch.setattr(module, phase, lambda *_, **__: nullcontext(SimpleNamespace(apply=lambda _: None)))
 
 
 @pytest.mark.parametrize("left", ["", "data/member", "wal/0.wal"])

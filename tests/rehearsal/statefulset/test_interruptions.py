@@ -7,36 +7,14 @@ import re
 import signal
 import threading
 from contextlib import contextmanager, suppress
-from functools import partial
 
 import pytest
 
-from lab import wait
 from lab.errors import LabError
-from lab.statefulset import faults
+from tests.rehearsal.statefulset.outages import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import User, begins
 
 pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
-
-
-def lose_quorum(etcd):
-    faults.empty_volume(etcd, 1, 2)
-    etcd.wait_down(1, 2)
-
-
-def await_outage_after_abort(user):
-    """An emptied member that has restarted just as the rebuild stopped the survivor has a WAL, and is emptied again."""
-    etcd = user.etcd
-    for member in (1, 2):
-        if any(user.directory.glob(f"*/*/*/backup/etcd-{member}/member/wal/*.wal")):
-            wait.until(partial(etcd.is_serving, member), "the member with a WAL has joined", within=120, every=0.5)
-            faults.empty_volume(etcd, member)
-    etcd.wait_down(1, 2)
-
-
-def remove_one(etcd):
-    faults.remove_member(etcd, 2)
-    etcd.wait_down(2)
 
 
 @pytest.mark.parametrize("fault", [remove_one, lose_quorum])

@@ -12,7 +12,7 @@ from lab import wait
 from lab.statefulset import faults
 from requorum.audit.integrity.verify import Status
 from tests.rehearsal.released_runs import Release, assert_fully_readable, sampled
-from tests.rehearsal.statefulset.test_interruptions import await_outage_after_abort, lose_quorum, remove_one
+from tests.rehearsal.statefulset.outages import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import PROJECT, User, begins
 from tests.releases import EIGHTH, SEVENTH, SIXTH
 

@@ -9,7 +9,6 @@ import io
 import os
 import random
 import shutil
-import subprocess
 import tarfile
 from pathlib import Path
 
@@ -19,40 +18,11 @@ from requorum.hosts.changes.backup import CopyTree, SaveSnapshot
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.recovery.backups.member_copies import has_database, has_wal
 from requorum.run.change import ChangeFailedError
-from tests.unit.builders import facts, name
+from tests.unit.builders import facts
+from tests.unit.changes.backup_shells import HOST, SAVES, SUMS, Garbled, Truncating, is_intact, writing
+from tests.unit.changes.backup_shells import shell as shell
+from tests.unit.changes.backup_shells import source as source
 from tests.unit.local_shell import LocalShell, stand_in
-
-HOST = name(0)
-SUMS = "SHA256SUMS"
-
-
-@pytest.fixture
-def shell() -> LocalShell:
-    return LocalShell()
-
-
-@pytest.fixture
-def source(tmp_path: Path) -> Path:
-    """Return a data directory with names and modes that a careless copy would lose."""
-    directory = tmp_path / "etcd data"
-    (directory / "member" / "wal").mkdir(parents=True)
-    (directory / "member" / "snap").mkdir()
-    (directory / "member" / "snap" / "db").write_bytes(b"database" * 1000)
-    (directory / "member" / "wal" / "0.wal").write_bytes(b"log")
-    (directory / ".hidden").write_text("y")
-    (directory / "it's a \\ name").write_text("x")
-    (directory / "two\nlines").write_text("z")
-    os.link(directory / ".hidden", directory / "hard link")
-    (directory / "member" / "snap" / "db").chmod(0o600)
-    (directory / "link").symlink_to("member/snap/db")
-    (directory / "openshift-backup-20261105").mkdir()
-    (directory / "openshift-backup-20261105" / "old").write_text("not again")
-    return directory
-
-
-def is_intact(copy: Path) -> bool:
-    """Check a copy in the way an operator would."""
-    return subprocess.run(["sha256sum", "-c", "--quiet", SUMS], cwd=copy, check=False).returncode == 0
 
 
 def test_a_copy_is_complete_and_has_checksums(tmp_path: Path, source: Path, shell: LocalShell) -> None:
@@ -180,16 +150,6 @@ def test_a_directory_without_checksums_is_not_a_copy(tmp_path: Path, source: Pat
     assert os.listdir(to) == ["theirs"]
 
 
-def writing(bin_directory: Path, path: Path, times: int) -> LocalShell:
-    """Return a shell that appends to the original after each of the first `times` calls of `cp`."""
-    counter = bin_directory.parent / "copies"
-    stand_in(
-        bin_directory, "cp",
-        f'/bin/cp "$@" || exit; echo >> {counter}; [ $(wc -l < {counter}) -gt {times} ] || echo more >> "{path}"',
-    )  # fmt: skip
-    return LocalShell(bin_directory)
-
-
 def test_a_database_that_changes_meanwhile_is_copied_again(tmp_path: Path, source: Path) -> None:
     db = source / "member" / "snap" / "db"
     to = tmp_path / "copy"
@@ -284,32 +244,10 @@ def test_an_extra_file_fails_the_fetch(tmp_path: Path, copy: Path, shell: LocalS
         FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(shell)
 
 
-class Truncating(LocalShell):
-    """A host whose download is truncated without an error."""
-
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        super().fetch(script, to, seconds=seconds)
-        data = to.read_bytes()
-        to.write_bytes(data[: len(data) // 2])
-        return ""
-
-
 def test_a_truncated_archive_fails_the_fetch(tmp_path: Path, copy: Path) -> None:
     with pytest.raises(ChangeFailedError, match="truncated or damaged"):
         FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(Truncating())
     assert not (tmp_path / "it.tar.gz").exists()
-
-
-class Garbled(LocalShell):
-    """A fetch whose stream is damaged in the middle."""
-
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        super().fetch(script, to, seconds=seconds)
-        data = bytearray(to.read_bytes())
-        for at in range(len(data) // 2, len(data) // 2 + 1000):
-            data[at] ^= 0x5A
-        to.write_bytes(bytes(data))
-        return ""
 
 
 def test_an_archive_damaged_in_transit_is_reported_without_a_traceback(tmp_path: Path, shell: LocalShell) -> None:
@@ -347,11 +285,6 @@ def test_an_empty_archive_fails_the_fetch(tmp_path: Path) -> None:
 
     with pytest.raises(ChangeFailedError):
         FetchTree(HOST, "/copy", str(tmp_path / "it.tar.gz")).do(Empty())
-
-
-SAVES = """[ "$ETCDCTL_API" = 3 ] || exit 9
-while [ "$1" != snapshot ]; do shift; done
-printf snapshot > "$3.part" && mv "$3.part" "$3" && echo saved"""
 
 
 def test_snapshot_is_saved_with_its_checksum(tmp_path: Path) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Mapping
 from dataclasses import replace
 
 import pytest
@@ -20,7 +19,6 @@ from requorum.hosts.diagnosis.addresses import (
     new_settings,
     readdressed_settings,
     with_move,
-    without_foreign_response,
 )
 from requorum.hosts.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
 from requorum.hosts.diagnosis.marker import member_lines
@@ -33,15 +31,11 @@ from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
 from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.survey.surveyor import foreign_urls
-from requorum.inventory import Inventory
 from requorum.run.loss import Unread
-from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
-from tests.unit import builders
 from tests.unit.builders import (
     STARTING,
     THREE,
-    conf,
     data,
     emptied,
     healthy,
@@ -55,66 +49,14 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.preflight.test_certificates import SIGNS
+from tests.unit.diagnosis.moved_members import inventory, located, new, old, settings, stayed, verdict
+from tests.unit.diagnosis.preflight.certified_hosts import SIGNS
 from tests.unit.etcd import units
 from tests.unit.made_certificates import CONF, certificate, files
-
-Resolved = Mapping[str, tuple[str, ...]]
-
-
-def old(n: int) -> str:
-    return f"10.0.0.{10 + n}"
-
-
-def new(n: int) -> str:
-    return f"10.0.1.{10 + n}"
-
-
-def settings(n: int, at: str, listen: str = "", scheme: str = "http", **more: str) -> EtcdConfig:
-    urls = {
-        "ETCD_INITIAL_ADVERTISE_PEER_URLS": f"{scheme}://{at}:2380",
-        "ETCD_ADVERTISE_CLIENT_URLS": f"{scheme}://{at}:2379",
-        "ETCD_LISTEN_PEER_URLS": f"{scheme}://{listen or at}:2380",
-        "ETCD_LISTEN_CLIENT_URLS": f"{scheme}://{listen or at}:2379,{scheme}://127.0.0.1:2379",
-    }
-    return conf(n, **(urls | more))
-
-
-def located(
-    facts: HostFacts,
-    config: EtcdConfig,
-    has: str,
-    ssh: str = "",
-    resolved: Resolved | None = None,
-    *,
-    stalled: bool = False,
-) -> HostFacts:
-    """Return the facts as a survey gives them, for a host that has the addresses `has`."""
-    facts = replace(facts, conf=config, machine=replace(facts.machine, addresses=("127.0.0.1", *has.split())))
-    address = ssh or has.split()[0]
-    answers = {one: (resolved or {}).get(one, ()) for one in names_to_resolve(facts, address)}
-    return with_move(without_foreign_response(facts), address, answers, stalled=stalled)
 
 
 def moved(n: int, facts: HostFacts | None = None, *, edited: bool = False) -> HostFacts:
     return located(facts or stopped(n), settings(n, new(n) if edited else old(n)), new(n))
-
-
-def stayed(n: int, facts: HostFacts | None = None) -> HostFacts:
-    return located(facts or stopped(n), settings(n, old(n)), old(n))
-
-
-def inventory(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Inventory:
-    base = builders.inventory(len(hosts), lost=lost)
-    listed = tuple(
-        replace(one, address=facts.machine.addresses[1]) if isinstance(facts, HostFacts) else one
-        for one, facts in zip(base.etcd.hosts, hosts, strict=True)
-    )
-    return replace(base, etcd=replace(base.etcd, hosts=listed))
-
-
-def verdict(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostDiagnosis:
-    return diagnose(inventory(*hosts, lost=lost), survey(*hosts))
 
 
 def codes(found: HostDiagnosis) -> list[str]:

@@ -11,7 +11,6 @@ from requorum.audit.journal.file import Journal
 from requorum.hosts.changes.base import ClientChange
 from requorum.hosts.changes.model import HostModel
 from requorum.hosts.changes.service import StartEtcd
-from requorum.hosts.clients.flannel import config as flanneld_conf
 from requorum.hosts.clients.flannel import operations as flannel_operations
 from requorum.hosts.clients.flannel.facts import SERVED, UNKNOWN, Flannel
 from requorum.hosts.clients.flannel.fixture import FlannelHosts
@@ -19,14 +18,12 @@ from requorum.hosts.clients.openshift import config as master_config
 from requorum.hosts.clients.openshift import operations as master_operations
 from requorum.hosts.clients.openshift.facts import Master
 from requorum.hosts.clients.openshift.fixture import Masters as MastersFixture
-from requorum.hosts.clients.registry import platforms_for
-from requorum.hosts.diagnosis.client_hosts import ClientSurvey, add_client_hosts
+from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.health import check_no_pending_restarts
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.hosts import not_root
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker as markers
 from requorum.hosts.facts.client_host import ClientHostFacts, ClientMachine, with_clients
 from requorum.hosts.facts.host import HostFacts
@@ -35,10 +32,8 @@ from requorum.hosts.operations.marker import remove_marker, write_force_marker
 from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.locks import refuse_if_locked
-from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.describe import describe_host
 from requorum.hosts.survey.surveyor import ClientHostSurveyor
-from requorum.inventory import HostGroup, Inventory, PlainHost, Ssh
 from requorum.remote import Output
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock
@@ -58,55 +53,27 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.platforms.flannel.test_operations import MINE, keys
-from tests.unit.platforms.flannel.test_operations import text as endpoints
-from tests.unit.platforms.openshift.test_operations import URLS, config
+from tests.unit.diagnosis.masters_and_nodes import (
+    LOST,
+    M0,
+    M1,
+    NODE,
+    NUMBERS,
+    SILENT,
+    THREE,
+    a_master,
+    a_node,
+    apart,
+    at_rest,
+    client_machine,
+    forced,
+    run_on,
+    seen,
+)
+from tests.unit.platforms.flannel.flannel_hosts import MINE, keys
+from tests.unit.platforms.openshift.master_configs import URLS, config
 
-M0, M1, NODE = "master-0.example.com", "master-1.example.com", "node-0.example.com"
-NUMBERS = {M0: 20, M1: 21, NODE: 30}
-SILENT = {host: UnreachableHost(host, "no route to host", "is it switched on?") for host in NUMBERS}
-
-
-def apart(count: int = 3, *, lost: tuple[int, ...] = ()) -> Inventory:
-    login = [(host, f"10.0.0.{number}", Ssh()) for host, number in NUMBERS.items()]
-    masters, nodes = HostGroup(tuple(PlainHost(*one) for one in login[:2])), HostGroup((PlainHost(*login[2]),))
-    return replace(inventory(count, lost=lost), masters=masters, nodes=nodes)
-
-
-def client_machine(host: str, **more: object) -> ClientMachine:
-    own = ClientMachine(0, host, f"machine of {host}", "boot", (f"10.0.0.{NUMBERS[host]}",))
-    return replace(own, **more)  # type: ignore[arg-type]
-
-
-def a_master(host: str, *order: int, found: tuple[int, ...] = (), **more: object) -> ClientHostFacts:
-    original = master_config.parse(config(*found)) if found else None
-    one = Master(master_config.parse(config(*order)), original, **more)  # type: ignore[arg-type]
-    return with_clients(ClientHostFacts(host, client_machine(host)), one)
-
-
-def a_node(*order: int, found: tuple[int, ...] = (), **more: object) -> ClientHostFacts:
-    current, original = (
-        flanneld_conf.parse(endpoints(*order)),
-        flanneld_conf.parse(endpoints(*found)) if found else None,
-    )
-    assert current is not None
-    return with_clients(ClientHostFacts(NODE, client_machine(NODE)), Flannel(current, original, **more))  # type: ignore[arg-type]
-
-
-def at_rest() -> dict[str, ClientHostFacts | UnreachableHost]:
-    return {M0: a_master(M0, 0, 1, 2), M1: a_master(M1, 1, 2, 0), NODE: a_node(2, 0, 1)}
-
-
-THREE = survey(healthy(0), healthy(1), healthy(2))
-LOST = survey(leaderless(0), emptied(1), emptied(2))
 KNOWN = host_addresses(apart(), THREE)
-
-
-def seen(
-    hosts: dict[str, HostFacts | UnreachableHost], client_hosts: ClientSurvey, *, lost: tuple[int, ...] = ()
-) -> HostDiagnosis:
-    declared = apart(lost=lost)
-    return add_client_hosts(declared, hosts, client_hosts, diagnose(declared, hosts))
 
 
 # The verdict
@@ -204,10 +171,6 @@ def test_login_without_root_is_refused_before_confirmation() -> None:
 # Hosts that were unreachable at the forced start
 
 
-def forced(*unseen: str) -> dict[str, HostFacts | UnreachableHost]:
-    return survey(replace(healthy(0), forced_by=replace(recovery_marker(), unseen=unseen)), healthy(1), healthy(2))
-
-
 def test_host_unreachable_at_the_force_needs_a_restart_once_it_is_back() -> None:
     """Its endpoints are correct, but its API server may have cached objects that the survivor never had."""
     hosts = forced(M1)
@@ -245,19 +208,6 @@ def test_older_marker_has_no_unreachable_hosts() -> None:
 
 
 # Roles, locks and descriptions
-
-
-def run_on(
-    tmp_path: Path,
-    hosts: dict[str, HostFacts | UnreachableHost],
-    client_hosts: ClientSurvey,
-    *,
-    lost: tuple[int, ...] = (),
-) -> Run:
-    run = Run("recovery", apart(lost=lost), tmp_path, "r3", "eve@desk", 1, (), platforms=platforms_for(apart()))
-    run.survey, run.client_hosts = hosts, client_hosts
-    run.diagnosis = seen(hosts, client_hosts, lost=lost)
-    return run
 
 
 def test_roles(tmp_path: Path) -> None:

@@ -8,8 +8,7 @@ import pytest
 
 from requorum.hosts.diagnosis.health import boot_state_note, check_no_leftovers
 from tests.unit.builders import healthy, name, process, recovery_marker, unit
-from tests.unit.engine.test_probe_roles import BARE
-from tests.unit.pods import pod_unit
+from tests.unit.pods import BARE, pod_unit
 
 
 @pytest.mark.parametrize(

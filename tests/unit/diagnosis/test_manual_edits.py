@@ -9,40 +9,23 @@ from pathlib import Path
 import pytest
 
 from requorum.common import bundle
-from requorum.etcd.config.model import Launch, Setting
+from requorum.etcd.config.model import Setting
 from requorum.hosts.diagnosis.addresses import new_settings
 from requorum.hosts.diagnosis.hazards.other_process import is_other_etcd
 from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_no_missing_initial_members
 from requorum.hosts.diagnosis.manual_edits import describe_edit, unchanged_settings_tasks
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
-from requorum.hosts.launchers.runtimes.data_only.runtime import DataOnlyProgram
+from requorum.hosts.launchers.facts.observed import RECORD, Launcher
 from tests.unit.builders import emptied, healthy, leaderless, members, name, names, peer, process, stopped
-from tests.unit.diagnosis import test_addresses as addresses
-from tests.unit.procedures.quota import test_procedure as quota
-from tests.unit.procedures.quota.test_procedure import GIB, Examine, codes
+from tests.unit.diagnosis import moved_members as addresses
+from tests.unit.diagnosis.observed_members import DOCKER, observed
+from tests.unit.procedures.quota import full_members as quota
+from tests.unit.procedures.quota.full_members import GIB, Examine, codes
 
 examine = quota.examine
 
-DOCKER = Launcher(
-    "container",
-    "the Docker container etcd",
-    "docker start etcd",
-    "docker stop etcd",
-    engine="docker",
-    restart_policy="always",
-    reuses_container=True,
-)
 SUPERVISORD = Launcher("supervisord", "the program etcd", "supervisorctl start etcd", "supervisorctl stop etcd")
 UNFORCE = {"force-new-cluster": None}
-
-
-def observed(facts: HostFacts, launcher: Launcher = DOCKER, **more: str) -> HostFacts:
-    values = {setting: facts.conf.get(setting) for setting in facts.conf.settings}
-    values |= {setting.replace("_", "-"): value for setting, value in more.items()}
-    settings = {setting: Setting(value, "the log", 0, f"--{setting}") for setting, value in values.items()}
-    source = ObservedSource(launcher, Launch("/usr/bin/etcd", container="etcd" if launcher.engine else ""), settings)
-    return replace(facts, conf=source.parse({}), unit=replace(facts.unit, advisor=DataOnlyProgram()))
 
 
 def paste(advice: str, fake: str) -> list[str]:

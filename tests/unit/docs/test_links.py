@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-PROJECT = Path(__file__).parents[3]
+from tests.unit.docs.sources import PROJECT, SOURCE
+
 PAGES = sorted([*PROJECT.glob("*.md"), *PROJECT.glob("docs/**/*.md"), *PROJECT.glob("examples/*.md")])
-SOURCE = sorted(path for name in ("requorum", "runbook", "checks") for path in (PROJECT / name).rglob("*.py"))
 
 
 def anchors(page: Path) -> set[str]:

@@ -10,7 +10,7 @@ from requorum.hosts.plugin.targets import targets
 from requorum.hosts.recovery.run import Run
 from requorum.run.roles import CONTROL_NODE
 from tests.unit.builders import emptied, inventory, name, stopped, survey
-from tests.unit.docs.test_step_table import PROJECT, steps_in, steps_of
+from tests.unit.docs.shipped_steps import PROJECT, steps_in, steps_of
 
 RUNBOOK = PROJECT / "runbook"
 PAGE = (RUNBOOK / "README.md").read_text(encoding="utf-8")

@@ -12,7 +12,7 @@ import yaml
 
 from lab.statefulset.namespace import RULES
 from requorum.statefulset.access.permissions import TO_READ_DATA, TO_RECOVER
-from tests.unit.facts.deployment.test_discovery import error_on
+from tests.unit.facts.deployment.discoveries import error_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 
 GUIDE = "docs/guides/statefulset.md"

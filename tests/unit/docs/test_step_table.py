@@ -8,44 +8,18 @@ from __future__ import annotations
 import ast
 import re
 import sys
-from importlib import import_module
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
 from requorum import api
-from requorum.plugin.steps.definition import ATTRIBUTE, Step
+from tests.unit.docs.shipped_steps import DIRECTORIES, FILES, PROJECT, names_of, steps_in, steps_of
 
-PROJECT = Path(__file__).parents[3]
 PAGE = PROJECT / "docs/reference/steps.md"
-DIRECTORIES = ("runbook", "checks", "runbook/statefulset", "checks/statefulset", "runbook/k3s", "checks/k3s")
-"""In the order of their tables."""
-FILES = sorted([*PROJECT.glob("runbook/**/*.py"), *PROJECT.glob("checks/**/*.py")])
 WHEN = {
     getattr(api, name): name
     for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "FROM_SURVIVOR", "LOST", "QUORUM", "RESTORE", "UNDELETE")
 }
-
-
-def import_file(path: Path) -> ModuleType:
-    return import_module(".".join(path.relative_to(PROJECT).with_suffix("").parts))
-
-
-def steps_in(path: Path) -> list[Step]:
-    module = import_file(path)
-    return [getattr(function, ATTRIBUTE) for function in vars(module).values() if hasattr(function, ATTRIBUTE)]
-
-
-def steps_of(directory: str) -> list[Step]:
-    steps = [step for path in FILES if path.parent == PROJECT / directory for step in steps_in(path)]
-    return sorted(steps, key=lambda step: step.number)
-
-
-def names_of(directory: str) -> dict[float, str]:
-    modules = [import_file(path) for path in FILES if path.parent == PROJECT / directory]
-    functions = [one for module in modules for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
-    return {getattr(one, ATTRIBUTE).number: one.__name__.removeprefix("test_") for one in functions}
 
 
 def table(directory: str) -> str:

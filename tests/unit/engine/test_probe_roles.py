@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts.changes.files import RemoveFile
-from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
@@ -23,7 +22,6 @@ from requorum.hosts.launchers.runtimes.static_pod.probe import (
 )
 from requorum.hosts.operations.etcd import stop
 from requorum.hosts.procedures.abort.rules import plan_rollback
-from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
 from requorum.run.unknown import UnreachableHost
@@ -39,6 +37,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.engine.pod_runs import run_on
 from tests.unit.pods import BARE, POD, pod_unit
 
 LENIENT = replace(POD, etcdctl_version="3.2.26")
@@ -46,14 +45,6 @@ LENIENT = replace(POD, etcdctl_version="3.2.26")
 
 def answering(n: int, pod: Pod = POD) -> HostFacts:
     return healthy(n, unit=pod_unit(pod=pod))
-
-
-def run_on(tmp_path: Path, *hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
-    declared = inventory(len(hosts), lost=lost)
-    run = Run("recovery", declared, tmp_path, "r3", "eve@desk", 1, ())
-    run.survey = survey(*hosts)
-    run.diagnosis = diagnose(declared, run.survey)
-    return run
 
 
 GONE = replace(emptied(2), unit=pod_unit())

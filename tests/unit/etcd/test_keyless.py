@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.etcd.storage.auth_store import AuthStore, User
 from requorum.etcd.storage.backend import serve_image
 from requorum.etcd.storage.keyless import LEASES, USERS, Keyless, find_lacking, read_keyless
 from requorum.etcd.storage.wal.fork import find_writes
 from requorum.etcd.storage.wal.remains import read_remains
+from tests.unit.etcd.keyless_states import keyless
 from tests.unit.safeguards.situation import NAMES, Data
-
-
-def keyless(*, users="a", leases=(), index=99, members=(1, 2, 3), revision=50, is_enabled=True) -> Keyless:
-    """Return the state after one user was added for each letter."""
-    auth = AuthStore(len(users) + 1, dict.fromkeys(users, User()), {})
-    return Keyless(auth, is_enabled, frozenset(leases), index, frozenset(members), revision)
 
 
 @pytest.mark.parametrize(

@@ -2,26 +2,15 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
 from requorum.etcd.storage import kubernetes_namespaces as namespaces
 from requorum.etcd.storage.kubernetes_objects import Owner, read_object
 from requorum.etcd.storage.kubernetes_order import order_keys
 from requorum.etcd.storage.protobuf import encode, encode_field
+from tests.unit.etcd.stored_objects import ENCRYPTED, stored
 
-ENCRYPTED = b"k8s:enc:aescbc:v1:key:\xff\x00"
 Values = dict[str, bytes]
-
-
-def stored(uid: str = "", *owners: str, kind: str = "", is_ending: bool = False, **spec: object) -> bytes:
-    """Return an object in JSON. A UID has the form KIND/NAME."""
-    references = [
-        {"kind": one.split("/")[0], "name": one.split("/")[1], "uid": one, "controller": True} for one in owners
-    ]
-    metadata = {"uid": uid, "ownerReferences": references, "deletionTimestamp": "2020" if is_ending else None}
-    return json.dumps({"kind": kind, "metadata": metadata, "spec": spec}).encode()
 
 
 def select(old: Values, now: Values | None = None, root: str = "/registry/") -> namespaces.Selection:

@@ -12,20 +12,10 @@ from requorum.etcd.config.model import ConfigError, EtcdConfig, MissingFileError
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import overlay_for
 from requorum.hosts.launchers.facts.config_files import paths_of
+from tests.unit.etcd.quadlets import DROP_IN, ENVIRONMENT, FOLDER, GENERATED, QUADLET, VOLUMES, quadlet
 from tests.unit.etcd.units import CLUSTER, CONTINUED, IMAGE, OWN, SETTINGS, flags, parsed, unit, variables
 
-FOLDER = "/etc/containers/systemd"
-QUADLET, DROP_IN = f"{FOLDER}/etcd.container", f"{FOLDER}/etcd.container.d/site.conf"
-GENERATED = "/run/systemd/generator/etcd.service"
 VOLUME = f"{FOLDER}/data.volume"
-VOLUMES = "/var/lib/containers/storage/volumes"
-ENVIRONMENT = variables("Environment={}={}\n")
-
-
-def quadlet(lines: str, more: dict[str, str] | None = None) -> EtcdConfig:
-    texts = {GENERATED: "", QUADLET: f"# Ours\n[Container]\nImage={IMAGE}\n{lines}\n", **(more or {})}
-    paths = tuple(path for path in (GENERATED, QUADLET, DROP_IN) if path in texts)
-    return UnitSource("etcd.service", paths, {"H": "m1"}, "3.5.16").parse(texts)
 
 
 def values(conf: EtcdConfig) -> dict[str, str]:

@@ -12,37 +12,11 @@ import yaml
 
 from requorum.cli.init.ansible import login
 from requorum.cli.init.ansible.source import Resolver, read_source
-from requorum.inventory import Inventory
 from tests.ansible_core import Ansible
-from tests.unit.init.conftest import Done, Init, write
+from tests.unit.init.ansible_samples import CLUSTER, INI, OPENSHIFT, VAULTED, convert, logins
+from tests.unit.init.conftest import Init, write
 from tests.unit.remote.loopback_sshd import keygen
 
-VAULTED = "!vault |\n  $ANSIBLE_VAULT;1.1;AES256\n  CANARY\n"
-
-
-def convert(init: Init, files: dict[str, str], *arguments: str) -> Done:
-    write(files)
-    return init("--from-ansible", next(iter(files)), "--no-connect", *arguments)
-
-
-def logins(inventory: Inventory) -> dict[str, tuple[object, ...]]:
-    hosts = (*inventory.etcd.hosts, *inventory.client_hosts)
-    return {host.name: (host.address, host.ssh.user, host.ssh.port, host.ssh.sudo) for host in hosts}
-
-
-INI = """\
-[all:vars]
-ansible_user = "ops"
-[control]
-e[1:2].example.com
-[etcd:children]
-control
-[etcd]
-a:2201 ansible_host=192.0.2.1 ansible_user=root  # comment
-b ansible_ssh_host=2001:db8::2 ansible_ssh_port='2202' ansible_ssh_user=root ansible_become=yes
-[web]
-w
-"""
 YAML = """\
 all:
   vars: {ansible_user: ops, since: 2020-13-45, raw: !unsafe "{{"}
@@ -188,10 +162,6 @@ def test_options_override_variables_which_override_ansible_cfg(init: Init) -> No
     os.remove("requorum.yaml")
     hosts = convert(init, files, "-u", "me", "--identity-file", "other").inventory.etcd.hosts
     assert {(host.ssh.user, host.ssh.identity_file) for host in hosts} == {("me", other)}
-
-
-CLUSTER = "[etcd]\ne1\ne2\n[masters]\ne1\nalias ansible_host=e2\nm\n[nodes]\ne1\nm\nn\n"
-OPENSHIFT = CLUSTER + "[OSEv3:children]\nmasters\nnodes\netcd\n"
 
 
 @pytest.mark.parametrize(

@@ -6,82 +6,32 @@ import shlex
 import struct
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest
 
 from requorum.common.problems import Problem
-from requorum.etcd.storage.backend import read_image
-from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
 from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.hosts.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.system import Machine
 from requorum.hosts.operations.backup import BackupPaths, back_up_data
 from requorum.hosts.operations.etcd import commit_wal, move_member_aside
 from requorum.hosts.operations.fence import fence_host
 from requorum.hosts.recovery.fixtures.cluster import commit_wal_advice
-from requorum.run.change import Change, ChangeFailedError
+from requorum.run.change import ChangeFailedError
 from tests.unit.builders import conf, data, facts, node, process
-from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
-from tests.unit.facts.samples import Sample
+from tests.unit.etcd.wal_writer import FIRST, field, number
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
+from tests.unit.operations.wal_disk import SIZE, Disk, log, record_of
+from tests.unit.operations.wal_disk import disk as disk
+from tests.unit.operations.wal_disk import shell as shell
 
-SIZE = 1 << 16
 BACKUP = PurePosixPath("/backup")
-
-
-@dataclass
-class Disk:
-    """A data directory with one segment."""
-
-    folder: Path
-
-    @property
-    def wal(self) -> Path:
-        return self.folder / "member/wal" / FIRST
-
-    @property
-    def facts(self) -> HostFacts:
-        return facts(0, conf=conf(0, ETCD_DATA_DIR=str(self.folder)))
-
-    def read(self, held: int | None = None) -> DataDir:
-        database = read_image(Sample("3.4.23").db("m0"))
-        return inspect_data([(FIRST, self.wal.read_bytes())], replace(database, consistent_index=held))
-
-    def changes(self, *, whole: bool = True, held: int | None = None) -> list[Change]:
-        return commit_wal(self.facts, self.read(held), BackupPaths(PurePosixPath("/backup"), "r1", None), whole=whole)
-
-
-def log(entries: int = 9, commit: int = 6, vote: int = 7) -> Writer:
-    writer = Writer()
-    for index in range(1, entries + 1):
-        writer.entry(index, 2, b"entry")
-    writer.record(3, field(1, 5) + field(2, vote) + field(3, commit))
-    return writer
-
-
-@pytest.fixture
-def disk(tmp_path: Path) -> Disk:
-    found = Disk(tmp_path / "etcd")
-    found.wal.parent.mkdir(parents=True)
-    found.wal.write_bytes(log().content.ljust(SIZE, b"\0"))
-    return found
-
-
-@pytest.fixture
-def shell() -> LocalShell:
-    return LocalShell(alone=True)
-
-
-def record_of(disk: Disk, **more: object) -> CommitWal:
-    [change] = [c for c in disk.changes(**more) if isinstance(c, CommitWal)]  # type: ignore[arg-type]
-    return change
 
 
 def test_the_commit_index_is_raised_to_the_last_entry_and_never_lowered(disk: Disk, shell: LocalShell) -> None:

@@ -53,7 +53,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.statefulset.test_inventory import MINIMAL, read
+from tests.unit.statefulset.inventories import MINIMAL, read
 
 STEP = "test_step[etcd-0.example.com]"
 READY = "Every precondition that can be evaluated on a healthy cluster is met."

@@ -11,7 +11,7 @@ import pytest
 
 from requorum.hosts.recovery.background import Background
 from requorum.remote import ConnectionLostError, Remote, harmless
-from tests.unit.remote.test_run import DROP_CONNECTION
+from tests.unit.remote.fake_commands import DROP_CONNECTION
 
 
 def background_of(remote: Remote) -> tuple[Background, list]:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.remote import CommandEnded, ConnectionLostError, Remote, RemoteError
-from tests.unit.remote.test_run import DROP_CONNECTION
+from tests.unit.remote.fake_commands import DROP_CONNECTION
 
 
 def test_digest_mode_and_content(remote: Remote, tmp_path: Path, reported: list[CommandEnded]) -> None:

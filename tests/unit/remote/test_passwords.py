@@ -13,10 +13,10 @@ import pytest
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, SudoRefusedError, UnknownHostKeyError, credentials
 from requorum.remote import script as wire
-from requorum.remote.credentials import CredentialsError, Secret
+from requorum.remote.credentials import CredentialsError
 from tests.unit.remote.loopback_sshd import Sshd, Start, keygen
 from tests.unit.remote.password_server import PASSWORD, PasswordServer, password_server
-from tests.unit.remote.test_run import FAKE_SUDO
+from tests.unit.remote.sudo_passwords import SUDO_ASKS, SUDO_DOES_NOT_ASK, give, with_sudo
 
 Connect = Callable[[EtcdHost], Remote]
 
@@ -25,10 +25,6 @@ Connect = Callable[[EtcdHost], Remote]
 def server(tmp_path: Path) -> Iterator[PasswordServer]:
     with password_server(tmp_path) as started:
         yield started
-
-
-def give(password: str) -> None:
-    credentials.use(credentials.Credentials(Secret(password.encode()), Secret(password.encode())))
 
 
 METHODS = ["publickey,password", "keyboard-interactive", "password,keyboard-interactive"]
@@ -119,21 +115,7 @@ def test_a_password_of_two_lines_is_refused(monkeypatch: pytest.MonkeyPatch) -> 
         credentials.collect()
 
 
-# Fakes of sudo. The first logs each password that it reads.
-SUDO_ASKS = """
-[ "$1 $2 $4" = "-S -p --" ] || {{ echo "sudo: a password is required" >&2; exit 1; }}
-for try in 1 2 3; do
-  printf "$3" >&2; IFS= read -r given || exit 1; echo "$given" >> {log}
-  [ "$given" != '{password}' ] || {{ shift 4; exec "$@"; }}
-  echo "Sorry, try again." >&2
-done; exit 1
-"""
-SUDO_DOES_NOT_ASK = '[ "$1 $2 $4" = "-S -p --" ] || exit 99; echo "sudo $*" >&2; shift 4; exec "$@"'
 SUDO_ASKS_ONCE = 'printf "$3" >&2; read -r given; echo "sudo: 1 incorrect password attempt" >&2; exit 1'
-
-
-def with_sudo(start_sshd: Start, body: str, log: Path) -> EtcdHost:
-    return start_sshd(force=FAKE_SUDO.format(body=body.format(log=log, password=PASSWORD))).host(sudo=True)
 
 
 @pytest.mark.parametrize("sudo", [SUDO_ASKS, SUDO_DOES_NOT_ASK], ids=["sudo asks", "sudo does not ask"])

@@ -28,16 +28,10 @@ from requorum.remote import (
 )
 from requorum.remote import script as wire
 from requorum.remote.connection import open_session
+from tests.unit.remote.fake_commands import DROP_CONNECTION, FAKE_SUDO, SUDO_ALLOWS
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true
 
 Connect = Callable[[EtcdHost], Remote]
-
-# Simulate a dropped connection: find the sshd process of this connection among the script's ancestors and kill it.
-DROP_CONNECTION = """
-pid=$$
-while [ "$(cat /proc/$pid/comm)" != sshd ]; do pid=$(awk '/^PPid/ {print $2}' /proc/$pid/status); done
-kill -9 $pid
-"""
 
 
 UNIQUE_SLEEP = f"47{os.getpid()}.25"  # a sleep duration that is unique to this test process
@@ -298,17 +292,6 @@ def test_change_that_waits_too_long_for_another(
     assert not (tmp_path / "no").exists()
     assert other.run("echo read").stdout == "read\n"  # a read does not wait
     thread.join()
-
-
-FAKE_SUDO = """
-dir=$(mktemp -d); trap 'rm -r $dir' EXIT
-cat > $dir/sudo <<'SUDO'
-#!/bin/bash
-{body}
-SUDO
-chmod +x $dir/sudo; PATH=$dir:$PATH /bin/bash -c "$SSH_ORIGINAL_COMMAND"; exit $?
-"""
-SUDO_ALLOWS = '[ "$1 $2" = "-n --" ] || exit 99; shift 2; RQ_SUDO=yes exec "$@"'
 
 
 def test_sudo_runs_the_whole_command(start_sshd: Start, connect_to: Connect) -> None:

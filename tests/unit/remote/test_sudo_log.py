@@ -11,9 +11,10 @@ from requorum.common import progress
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote, harmless
 from requorum.remote import script as wire
+from tests.unit.remote.fake_commands import SUDO_ALLOWS
 from tests.unit.remote.loopback_sshd import NAME, Start
-from tests.unit.remote.test_passwords import PASSWORD, SUDO_ASKS, SUDO_DOES_NOT_ASK, give, with_sudo
-from tests.unit.remote.test_run import SUDO_ALLOWS
+from tests.unit.remote.password_server import PASSWORD
+from tests.unit.remote.sudo_passwords import SUDO_ASKS, SUDO_DOES_NOT_ASK, give, with_sudo
 
 Connect = Callable[[EtcdHost], Remote]
 

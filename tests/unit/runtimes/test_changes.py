@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import hashlib
 import subprocess
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -31,57 +30,13 @@ from requorum.hosts.launchers.runtimes.static_pod.changes import (
 )
 from requorum.hosts.operations.image_tools import remove_tools
 from requorum.run.change import Change, ChangeFailedError
-from tests.unit.builders import conf, data, facts, machine, members, name, parse_sourced, unit
-from tests.unit.local_shell import LocalShell, Said, stand_in, variables_of
+from tests.unit.builders import conf, data, facts, machine, members, parse_sourced, unit
+from tests.unit.local_shell import stand_in, variables_of
 from tests.unit.pods import POD, pod_unit
+from tests.unit.runtimes.rooted_shell import HOST, Rooted, sha256
 
-HOST = name(0)
 NODE = "origin-node.service"
 TEXT = "# a comment\nETCD_NAME=m0"
-
-
-def sha256(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()
-
-
-@dataclass
-class Rooted:
-    """A fake host whose files are under `root`. etcd counts as running while the file `lives` exists there."""
-
-    root: Path
-    shell: LocalShell = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.shell = LocalShell(self.root / "bin")
-        stand_in(
-            self.root / "bin",
-            "systemctl",
-            f'cd {self.root}; echo "$*" >> asked; [ "$1" != is-active ] || [ ! -e down ]',
-        )
-        stand_in(self.root / "bin", "sleep", f"cd {self.root}; [ ! -e leaving ] || rm -f lives; exec /bin/sleep 0.01")
-        stand_in(self.root / "bin", "master-logs", "echo panic: the log says why")
-
-    def run(self, script: str, *, seconds: float, change: bool = False) -> Said:
-        for path in ("/etc/etcd", "/etc/origin", "/var/lib/requorum"):
-            script = script.replace(path, f"{self.root}{path}")
-        before, there, rest = script.partition("holds() {\n")
-        lives = f"etcd_lives() {{ [ -e {self.root}/lives ]; }}\nserves() {{ [ -e {self.root}/serves ]; }}\n"
-        rest = rest.replace("\netcd_lives() {", "\n_etcd_lives() {").replace("\nserves() {", "\n_serves() {")
-        rest = rest.replace("\nmember_pod_processes() {", "\n_member_pod_processes() {")
-        return self.shell.run(f"{before}{lives}{there}{rest}" if there else script, seconds=seconds)
-
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        raise NotImplementedError
-
-    def put(self, path: str, text: str = "", mode: int = 0o600) -> Path:
-        at = self.root / path.lstrip("/")
-        at.parent.mkdir(parents=True, exist_ok=True)
-        at.write_text(text)
-        at.chmod(mode)
-        return at
-
-    def there(self, *paths: str) -> list[bool]:
-        return [(self.root / path.lstrip("/")).exists() for path in paths]
 
 
 @pytest.fixture

@@ -8,24 +8,15 @@ import pytest
 
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.data_dir import MoveAside
-from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.launchers.runtimes.data_only.changes import PlaceFence, StopLauncher, WriteFirstWal
-from requorum.hosts.launchers.runtimes.registry import runtime_for
 from requorum.hosts.operations import etcd, fence
 from requorum.hosts.operations.image_tools import remove_tools
 from requorum.remote import script
 from requorum.run.unknown import MissingFactError
 from tests.unit.builders import emptied, healthy, members
-from tests.unit.diagnosis.test_manual_edits import DOCKER, observed
+from tests.unit.diagnosis.observed_members import DOCKER
 from tests.unit.local_shell import LocalShell
-
-
-def in_container(facts, launcher=DOCKER, version="3.5.16", **state):
-    facts = observed(facts, launcher)
-    path = f"{facts.conf.data_dir}/proxy"
-    runtime = RuntimeFacts("data-only", "docker.service", container="etcd", image="etcd", data_fence=path, **state)
-    unit = replace(facts.unit, runtime=runtime, advisor=runtime_for(runtime))
-    return replace(facts, unit=unit, machine=replace(facts.machine, etcd_version=version))
+from tests.unit.runtimes.data_only_hosts import in_container
 
 
 def test_every_stop_follows_the_fence():

@@ -14,8 +14,8 @@ from tests.unit.builders import facts
 from tests.unit.etcd.units import LAYOUTS, parsed
 from tests.unit.local_shell import stand_in
 from tests.unit.pods import container_unit
-from tests.unit.runtimes.test_changes import HOST, Rooted
-from tests.unit.runtimes.test_image_tools import extract_script
+from tests.unit.runtimes.extraction import extract_script
+from tests.unit.runtimes.rooted_shell import HOST, Rooted
 
 CHANGE = DisableRestarts(HOST, "kv")
 

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOLS
-from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.hosts.launchers.runtimes.image_tools import RemoveTools
 from tests.unit.local_shell import stand_in
-from tests.unit.runtimes.test_changes import HOST, Rooted
+from tests.unit.runtimes.extraction import extract_script
+from tests.unit.runtimes.rooted_shell import HOST, Rooted
 
 
 @pytest.fixture
@@ -40,10 +41,6 @@ def test_programs_that_do_not_run_are_reported(host: Rooted) -> None:
     result = host.run(extract_script(), seconds=20)
     assert result.exit == 1
     assert "do not run on this host: Permission denied" in result.stderr
-
-
-def extract_script(image: str = "IMAGE") -> str:
-    return ExtractTools(HOST, image).script().replace("/proc/[0-9]*/comm", "/nowhere")
 
 
 def test_host_binaries_are_only_a_fallback(host: Rooted) -> None:

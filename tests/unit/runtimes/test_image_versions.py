@@ -21,10 +21,10 @@ from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.builders import emptied, facts, healthy, machine, name
 from tests.unit.pods import POD, container_unit, pod_unit
+from tests.unit.runtimes.versioned_images import CONTAINER_HOST
 
 ONE = name(0)
 POD_HOST = facts(0, unit=pod_unit())
-CONTAINER_HOST = facts(0, unit=container_unit())
 
 
 def test_tools_are_extracted_whether_or_not_the_host_has_data() -> None:

@@ -11,8 +11,6 @@ from requorum.etcd.api.responses import Member
 from requorum.hosts.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
-from requorum.hosts.launchers.containers import manifest
-from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.launchers.runtimes.static_pod.probe import remove_probe
@@ -20,21 +18,11 @@ from requorum.hosts.operations import etcd, fence
 from requorum.hosts.recovery.roles import Role
 from requorum.run.change import Change
 from tests.unit.builders import emptied, healthy, leaderless, name, recovery_marker, stopped
-from tests.unit.engine.test_probe_roles import run_on
+from tests.unit.engine.pod_runs import run_on
 from tests.unit.kubeadm_manifest import HOME, MANIFEST, parsed, with_arguments
-from tests.unit.pods import pod_unit
+from tests.unit.runtimes.kubeadm_hosts import as_pod, configured
 
 HAS_SERVED = replace(leaderless(0), api=replace(healthy(0).api, linear=False, members=None))
-
-
-def as_pod(facts: HostFacts, text: str = MANIFEST, *, at: str = HOME, node: str = "active") -> HostFacts:
-    state = "active/running" if facts.processes else "inactive/manifest moved out"
-    unit = pod_unit(at, state=state, node=node, pod=Pod(manifest.parse(text, HOME)), profile=KUBEADM)
-    return replace(facts, unit=replace(unit, exec_start="etcd"))
-
-
-def configured(facts: HostFacts, text: str = MANIFEST, **more: str) -> HostFacts:
-    return replace(as_pod(facts, text, **more), conf=parsed(text))
 
 
 def simulate(facts: HostFacts, changes: list[Change]) -> HostFacts:

@@ -17,7 +17,7 @@ from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod, SaveM
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.pods import POD, pod_unit
-from tests.unit.runtimes.test_changes import HOST, Rooted, sha256
+from tests.unit.runtimes.rooted_shell import HOST, Rooted, sha256
 
 
 @pytest.fixture

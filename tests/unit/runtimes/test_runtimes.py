@@ -60,13 +60,12 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.pods import BARE, POD, container_unit, pod_unit
+from tests.unit.runtimes.image_hosts import CONTAINER_HOST, POD_HOST
 
 ONE, NODE = name(0), "origin-node.service"
 UNIT = "etcd_container.service"
 FENCE = f"/etc/systemd/system/{UNIT}.d/requorum-fence.conf"
 GUARD = f"/etc/systemd/system/{UNIT}.d/requorum-force.conf"
-POD_HOST = facts(0, unit=pod_unit())
-CONTAINER_HOST = facts(0, unit=container_unit())
 STOP = StopEtcd(ONE, unit=UNIT, container="etcd_container")
 START = StartEtcd(ONE, unit=UNIT, poll=True)
 

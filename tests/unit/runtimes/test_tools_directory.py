@@ -11,18 +11,9 @@ import pytest
 from requorum.hosts.launchers.facts.runtime import TOOLS
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.local_shell import LocalShell, Said, stand_in
+from tests.unit.runtimes.hardened_host import HARDENED
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")
-
-HARDENED = """
-for place in /var/lib /usr/local/lib /opt /srv /root /run; do
-  mount -n -t tmpfs -o noexec,mode=755 hardened $place || exit
-done
-mount -n --bind /usr/lib /usr/lib && mount -n -o remount,bind,ro /usr/lib || exit
-allow() { mount -n -o remount,exec "$1"; }
-leftovers() { find /var/lib /usr/local/lib /opt /srv /root /run -name '*requorum*'; }
-"""
-"""Shell code for a private mount namespace. Afterwards, no program can be installed until `allow` is called."""
 
 
 def run_hardened(directory: Path, script: str) -> Said:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import stat
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,22 +12,11 @@ from requorum.etcd.config.unit_force import last_drop_in
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.files import AssembleFile
 from requorum.hosts.changes.service import StartEtcd
-from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.run.change import ChangeFailedError
-from tests.unit.builders import facts
-from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, parsed, unit, variables
+from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, unit, variables
 from tests.unit.local_shell import LocalShell
-
-UNIT = "kv.service"
-
-
-def host_with(texts: dict[str, str], version: str = "3.3.15") -> HostFacts:
-    host, conf = facts(0), parsed(texts, version if "ETCD_CONFIG_FILE" not in str(texts) else "3.5.16")
-    assert conf.launch is not None
-    runtime = RuntimeFacts(kind="container" if conf.launch.image else "service", unit=UNIT)
-    return replace(host, conf=conf, unit=replace(host.unit, runtime=runtime))
+from tests.unit.runtimes.unit_hosts import UNIT, host_with
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)

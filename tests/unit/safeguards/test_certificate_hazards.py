@@ -10,12 +10,12 @@ import pytest
 
 from requorum.etcd.tls.pem import certificates_of
 from tests.unit.cluster_pki import ROOT
+from tests.unit.safeguards.deployments import DEPLOYMENTS
 from tests.unit.safeguards.expectations import Expectation, check_fails, check_passes, refuses
 from tests.unit.safeguards.fake_tls import Tls, TlsHosts, TlsK3s, TlsStatefulSet
 from tests.unit.safeguards.hazards import HEALTHY, leaderless, stopped
 from tests.unit.safeguards.launchers import LAUNCHERS
 from tests.unit.safeguards.situation import NAMES, Member, Situation
-from tests.unit.safeguards.test_hazards import DEPLOYMENTS
 
 FAKES = {runtime: partial(TlsHosts, runtime) for runtime in LAUNCHERS} | {"statefulset": TlsStatefulSet, "k3s": TlsK3s}
 STOPPED = (stopped(), stopped(), stopped())

@@ -2,28 +2,14 @@
 
 from __future__ import annotations
 
-from functools import partial
-from typing import get_args, get_type_hints
-
 import pytest
 
-from requorum.hosts.launchers.containers.pod_profile import PodProfile
-from requorum.hosts.launchers.runtimes.registry import RUNTIMES
 from requorum.inventory import InventoryError
-from requorum.plugin.deployments import IMPLEMENTATIONS
-from tests.unit.safeguards.fake_hosts import FakeHosts
-from tests.unit.safeguards.fake_k3s import FakeK3s
+from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES
 from tests.unit.safeguards.fake_statefulset import FakeStatefulSet
 from tests.unit.safeguards.hazards import HAZARDS, HEALTHY
-from tests.unit.safeguards.launchers import LAUNCHERS
 from tests.unit.safeguards.situation import Situation
 
-POD_PROFILES = get_args(get_type_hints(PodProfile)["name"])
-DEPLOYMENTS = sorted({*RUNTIMES, *POD_PROFILES, *IMPLEMENTATIONS} - {"hosts"})
-FAKES = {runtime: partial(FakeHosts, runtime) for runtime in LAUNCHERS} | {
-    "statefulset": FakeStatefulSet,
-    "k3s": FakeK3s,
-}
 COMBINATIONS = [
     pytest.param(hazard, deployment, id=f"{deployment}: {hazard.name}")
     for hazard in HAZARDS

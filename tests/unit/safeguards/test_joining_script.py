@@ -18,10 +18,10 @@ from requorum.hosts.launchers.scripts.checks import try_fence
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from runbook import test_launcher
 from tests.unit.safeguards import fake_hosts, fake_statefulset, launchers
+from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES
 from tests.unit.safeguards.fake_hosts import FakeHosts, FakeRemote
 from tests.unit.safeguards.hazards import EMPTIED, NO_SCRIPT, serving
 from tests.unit.safeguards.situation import Situation
-from tests.unit.safeguards.test_hazards import DEPLOYMENTS, FAKES
 
 CANNOT_ARISE = {"k3s": "k3s adds its members itself, and Requorum starts nothing there."}
 BEHIND_BARRIER = ("data-only", "data-only-container")

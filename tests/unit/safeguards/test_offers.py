@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.unit.safeguards.deployments import FAKES
 from tests.unit.safeguards.hazards import (
     BOOTSTRAPPED_BESIDE_DATABASE,
     EMPTIED,
@@ -28,7 +29,6 @@ from tests.unit.safeguards.hazards import (
 from tests.unit.safeguards.offers import Operator
 from tests.unit.safeguards.outcome import Result
 from tests.unit.safeguards.situation import DAMAGE, Data, Member, Situation, State
-from tests.unit.safeguards.test_hazards import FAKES
 
 LAST_CHANGES = {
     "keys": (Data("purged-behind"), Data("purged")),

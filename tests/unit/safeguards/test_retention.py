@@ -21,9 +21,9 @@ from requorum.run.backup.procedure import take_backup
 from requorum.statefulset import backup as statefulset_backup
 from tests.encrypted_backups import new_key
 from tests.unit.safeguards import fake_hosts, fake_statefulset
+from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES
 from tests.unit.safeguards.outcome import Result
 from tests.unit.safeguards.situation import NAMES, Data, EtcdctlError, Member, Situation, State
-from tests.unit.safeguards.test_hazards import DEPLOYMENTS, FAKES
 
 CANNOT_ARISE = {"k3s": "k3s and RKE2 take and remove their own snapshots, so `requorum backup` refuses them."}
 DAY = 86400

@@ -17,11 +17,11 @@ from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROC
 from requorum.hosts.launchers.runtimes.static_pod.kubelet import POD_PROCESSES
 from requorum.remote.script import exports
 from tests.unit.safeguards import fake_hosts
+from tests.unit.safeguards.deployments import DEPLOYMENTS
 from tests.unit.safeguards.fake_hosts import FakeHosts, FakeRemote
 from tests.unit.safeguards.hazards import CURRENT, LOST_QUORUM, failing
 from tests.unit.safeguards.launchers import LAUNCHERS, PID, SCRIPT, Launcher
 from tests.unit.safeguards.situation import Situation
-from tests.unit.safeguards.test_hazards import DEPLOYMENTS
 
 CANNOT_ARISE = {
     "statefulset": "Each member has a pod of its own, in which no other process is visible.",

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from requorum.etcd.storage.descent import Relation, State, relate
-from requorum.etcd.storage.protobuf import encode_field
+from requorum.etcd.storage.descent import Relation, relate
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.advice import PathAdvice
 from requorum.offline.salvage.choice import Choice, choose_history
@@ -19,34 +17,10 @@ from requorum.offline.salvage.inspection.comparison import share_history
 from requorum.offline.salvage.inspection.member import inspect_input
 from requorum.offline.salvage.reading.source import open_source
 from requorum.offline.salvage.rebuild import open_sources
-from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.run.snapshots.found import describe_found
 from requorum.run.snapshots.search import search_control_node
-from tests.unit.procedures.restore.test_replay_sources import hosts_with, puts
-
-
-def name_of(revision: int) -> bytes:
-    return revision.to_bytes(8, "big") + b"_" + bytes(8)
-
-
-def write(path: Path, keys: str, *, is_compacted: bool = False, index: int = 0, day: int = 1, users: int = 0) -> State:
-    """Write the database that results from one put for each letter, and from so many changes of users."""
-    versions: Counter[str] = Counter()
-    records = []
-    for position, key in enumerate(keys):
-        versions[key] += 1
-        fields = (key.encode(), keys.index(key) + 2, position + 2, versions[key], b"value")
-        if not (is_compacted and key in keys[position + 1 :]):
-            records.append((name_of(position + 2), b"".join(encode_field(*field) for field in enumerate(fields, 1))))
-    meta = [(b"consistent_index", (index or len(keys) + 4).to_bytes(8, "big"))]
-    if is_compacted:
-        meta += [(mark, name_of(len(keys) + 1)) for mark in (b"finishedCompactRev", b"scheduledCompactRev")]
-    path.parent.mkdir(parents=True, exist_ok=True)
-    empty = dict.fromkeys(b"alarm auth authRoles authUsers cluster lease members members_removed".split(), ())
-    auth = [(b"authRevision", (users + 1).to_bytes(8, "big"))]
-    write_database(path, {b"key": records, b"meta": meta, **empty, b"auth": auth}, checksum=path.name != "db")
-    os.utime(path, (day * 86400, day * 86400))
-    return State.of(path.read_bytes())
+from tests.unit.procedures.restore.replay_hosts import hosts_with, puts
+from tests.unit.salvage.history_files import write
 
 
 def choose(preferred: str = "") -> Choice:

@@ -11,7 +11,7 @@ from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes, find_faults
 from tests.unit.statefulset.builders import absent, crashing, held, marker, pod, serving, survey
-from tests.unit.statefulset.test_traps import IN_EMPTY_DIR
+from tests.unit.statefulset.empty_dirs import IN_EMPTY_DIR
 
 CRASH = ContainerLog(crash="wal: crc mismatch")
 REJECTION = ContainerLog(is_rejected=True)

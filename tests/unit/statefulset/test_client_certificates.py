@@ -8,9 +8,9 @@ from requorum.inventory import EtcdAuth
 from requorum.statefulset.access.client_certificates import list_expired_clients
 from requorum.statefulset.access.shell import PodShell
 from tests.unit.made_certificates import certificate
-from tests.unit.procedures.certificates.test_clients import LONG_AGO
+from tests.unit.procedures.certificates.dates import LONG_AGO
 from tests.unit.statefulset.builders import serving
-from tests.unit.statefulset.test_safeguards import surveyed_certificates, with_tls
+from tests.unit.statefulset.tls_pods import surveyed_certificates, with_tls
 
 
 def test_those_in_the_secret_and_the_inventorys_are_named(shell: PodShell, tmp_path: Path) -> None:

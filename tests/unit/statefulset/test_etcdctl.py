@@ -7,19 +7,10 @@ import pytest
 from requorum.inventory import EtcdAuth
 from requorum.remote import credentials
 from requorum.remote.etcd_login import collect_passwords
-from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
-from tests.unit.statefulset.builders import (
-    environment,
-    pod,
-    workload,
-)
+from requorum.statefulset.access.etcdctl import EtcdctlError
+from tests.unit.statefulset.fake_etcdctl import etcdctl_in
 
 PASSWORD = "tr0ub4dor '\"$x\\: "
-
-
-def etcdctl_in(shell, auth=None, **variables):
-    deployed = workload(env=environment(**variables))
-    return Etcdctl(shell.kubectl, pod(0, deployed), deployed.settings("etcd-0"), auth)
 
 
 @pytest.mark.parametrize("source", ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE", "the inventory"])

@@ -35,7 +35,7 @@ from tests.unit.statefulset.builders import (
 )
 from tests.unit.statefulset.fake_api import FakeApi
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
-from tests.unit.statefulset.test_pods import POLICY, apply
+from tests.unit.statefulset.pod_changes import POLICY, apply
 
 TWO = Fence("r1", ("etcd-1", "etcd-2"), size=3, cluster_id="c1")
 OLD = {number: volume(number, cluster_id=0xC0, revision=900) for number in (1, 2)}

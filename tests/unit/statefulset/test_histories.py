@@ -24,7 +24,7 @@ from tests.unit.statefulset.builders import (
     volume,
 )
 from tests.unit.statefulset.fake_inspector import FakeInspector, diagnose, refusal, work_of
-from tests.unit.statefulset.test_probes import alarm, all_killed, volumes_with
+from tests.unit.statefulset.killed_pods import alarm, all_killed, volumes_with
 
 SPLIT = survey(serving(0, revision=5), serving(1, revision=5), serving(2))
 """Two emptied pods have bootstrapped a cluster with the old ID. etcd-2 still serves the real data."""

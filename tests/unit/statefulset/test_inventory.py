@@ -3,32 +3,21 @@
 from __future__ import annotations
 
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.common.request import Request
-from requorum.inventory import InventoryError, load
+from requorum.inventory import InventoryError
 from requorum.inventory.statefulset import Target
 from requorum.plugin import options
-from requorum.plugin.cluster import implementation_for
 from requorum.plugin.scheduling.runner import StepRunner
 from tests.unit.statefulset.builders import (
     TARGET,
 )
+from tests.unit.statefulset.inventories import MINIMAL, create_run, read
 
-MINIMAL = "cluster: prod\nstatefulset:\n  context: prod\n  namespace: shop\n  name: etcd\n"
 ON_HOSTS = "cluster: prod\netcd: {hosts: {a: {address: 127.0.0.1}}}\n"
-
-
-def read(text):
-    return load(Path("prod.yaml"), text.encode())
-
-
-def create_run(text, request, reports):
-    inventory = read(text)
-    return implementation_for(inventory).create_run("recovery", request, inventory, reports)
 
 
 def test_three_fields_are_enough():

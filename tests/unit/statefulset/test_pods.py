@@ -9,7 +9,7 @@ import pytest
 from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
-from requorum.statefulset.access.session import MemberShell, Session
+from requorum.statefulset.access.session import Session
 from requorum.statefulset.changes.marker import RemoveMarker, WriteMarker
 from requorum.statefulset.changes.pods import HoldNames, MountVolume, Scale, StartMember
 from tests.unit.statefulset.builders import (
@@ -21,8 +21,8 @@ from tests.unit.statefulset.builders import (
     workload,
 )
 from tests.unit.statefulset.fake_api import FakeApi
+from tests.unit.statefulset.pod_changes import POLICY, apply
 
-POLICY = "persistentVolumeClaimRetentionPolicy"
 TRICKY = workload(
     spec={POLICY: {"whenScaled": "Delete"}, "podManagementPolicy": "OrderedReady"},
     env=environment(ETCD_ROOT_PASSWORD="tr0ub4dor"),
@@ -39,11 +39,6 @@ def session(api, records):
     with closing(Session(Kubectl(TARGET, records.append, api), None, "run r1")) as session:
         session.lock.take(LockState(), is_breaking=False)
         yield session
-
-
-def apply(session, *changes):
-    for change in changes:
-        change.do(MemberShell(session, change.host))
 
 
 def test_claims_are_retained_at_zero_replicas_and_the_spec_is_restored(api, session):

@@ -15,36 +15,17 @@ from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.probes import describe_fatal_alarm, is_killed_by_probe, may_be_killed_for
 from requorum.statefulset.rules.work import Forecast, Work
-from tests.unit.statefulset.builders import ARGUMENTS, PODS, crashing, leaderless, serving, survey, volume, workload
+from tests.unit.statefulset.builders import ARGUMENTS, PODS, crashing, leaderless, serving, survey, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+from tests.unit.statefulset.killed_pods import HEALTH, PROBED, alarm, all_killed, killed, volumes_with
 
 SCRIPT = {"exec": {"command": ["/scripts/healthcheck.sh"]}}
-HEALTH = {"httpGet": {"path": "/health", "port": 2381}}
-PROBED = workload(livenessProbe=HEALTH)
 FULL = Forecast("the volumes", 400, key_count=100, size=2 << 30)
 NO_LEADER = '"msg":"serving /health false; no leader"'
 
 
-def alarm(kind):
-    return f'"msg":"serving /health false due to an alarm","alarm":"memberID:160 alarm:{kind} "'
-
-
-def killed(number, *messages, of=PROBED):
-    records = [*messages, '"msg":"received signal; shutting down"']
-    log = "".join(f'2026-12-01T10:00:00Z {{"level":"warn",{record}}}\n' for record in records)
-    return crashing(number, of, code=0, reason="Completed", log=parse_container_log(log))
-
-
-def all_killed(*messages, of=PROBED):
-    return survey(*(killed(number, *messages, of=of) for number in range(3)), of=of)
-
-
 def serving_full(of):
     return survey(*(serving(number, of, alarms=("memberID:160 alarm:NOSPACE",)) for number in range(3)), of=of)
-
-
-def volumes_with(kind, **fields):
-    return {number: volume(number, alarms=frozenset([kind]), **fields) for number in range(3)}
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import json
 import threading
 from contextlib import ExitStack
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from types import SimpleNamespace
 
@@ -19,7 +19,7 @@ from requorum.remote import RemoteError
 from requorum.run.backup.lineage import find_predecessors
 from requorum.run.backup.procedure import NoBackupError
 from requorum.statefulset import backup
-from requorum.statefulset.access.pod_files import has_deleted_database, read_certificates, survey_certificates
+from requorum.statefulset.access.pod_files import has_deleted_database, read_certificates
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.data.patroni import ask_from
 from requorum.statefulset.facts.certificates import list_certificate_files, parse_certificates
@@ -27,9 +27,8 @@ from requorum.statefulset.facts.lineage import LINEAGE, Lineage
 from requorum.statefulset.facts.marker import MARKER, parse_marker
 from requorum.statefulset.rules.pod_files import check_certificates
 from requorum.statefulset.rules.work import Forecast
-from tests.unit.made_certificates import certificate
-from tests.unit.procedures.backup.test_catalog import saved
-from tests.unit.procedures.backup.test_lineage import prune
+from tests.unit.procedures.backup.pruning import prune
+from tests.unit.procedures.backup.stored_backups import saved
 from tests.unit.statefulset.builders import (
     ARGUMENTS,
     EMPTY,
@@ -47,8 +46,8 @@ from tests.unit.statefulset.builders import (
     workload,
 )
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+from tests.unit.statefulset.tls_pods import NOW, surveyed_certificates, with_tls
 
-NOW = datetime.now(timezone.utc)
 DOWN = survey(crashing(0), crashing(1), crashing(2))
 ONE_LEFT = {1: EMPTY, 2: EMPTY}
 ORDERS = PatroniCluster(b"/service/orders\xff", nodes={"a": "http://192.0.2.1:8008/patroni"}, leader="a")
@@ -129,20 +128,6 @@ def test_a_backup_is_refused(code, tmp_path, monkeypatch):
     with ExitStack() as cleanup, pytest.raises(NoBackupError) as refused:
         backup.StatefulSetJob(inventory, staging, cleanup).run(NOW, [])
     assert [problem.code for problem in refused.value.problems] == [code]
-
-
-def with_tls(directory, days=99, ca_days=99):
-    """Return a StatefulSet whose certificates expire in some days."""
-    begins = NOW - timedelta(days=10)
-    key = b"-----BEGIN PRIVATE KEY-----\nsecret\n-----END PRIVATE KEY-----\n"
-    (directory / "tls.crt").write_bytes(certificate("leaf", begins=begins, days=10 + days) + key)
-    (directory / "ca.crt").write_bytes(certificate("ca", begins=begins, days=10 + ca_days).strip())
-    files = [f"--cert-file={directory}/tls.crt", f"--trusted-ca-file={directory}/ca.crt"]
-    return workload(args=[*ARGUMENTS, "--listen-client-urls=https://0.0.0.0:2379", *files])
-
-
-def surveyed_certificates(shell, statefulset):
-    return survey_certificates(Surveyor(shell.kubectl, None), survey(serving(0, statefulset), of=statefulset))
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from requorum.statefulset.access.permissions import TO_CHECK, require_access
 from requorum.statefulset.cluster import StatefulSetCluster
 from tests.unit.statefulset.builders import PLAIN, TARGET, serving, survey, workload
 from tests.unit.statefulset.fake_api import FakeApi
-from tests.unit.statefulset.test_inventory import MINIMAL, read
+from tests.unit.statefulset.inventories import MINIMAL, read
 
 
 @pytest.fixture(autouse=True)

@@ -28,10 +28,10 @@ from tests.unit.statefulset.builders import (
     survey,
     workload,
 )
+from tests.unit.statefulset.empty_dirs import IN_EMPTY_DIR
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 
 RESTORING = workload(env=environment(ETCD_DISASTER_RECOVERY="yes"))
-IN_EMPTY_DIR = workload(spec={"volumeClaimTemplates": []}, pod_spec={"volumes": [{"name": "data", "emptyDir": {}}]})
 ARGO = {"labels": {"argocd.argoproj.io/instance": "shop"}}
 
 

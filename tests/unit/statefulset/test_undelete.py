@@ -18,9 +18,9 @@ from requorum.statefulset.access.session import Session
 from requorum.statefulset.run import On
 from requorum.statefulset.undelete.procedure import Undelete
 from tests.unit.statefulset.builders import crashing, environment, leaderless, marker, serving, survey, volume, workload
+from tests.unit.statefulset.fake_etcdctl import etcdctl_in
 from tests.unit.statefulset.fake_inspector import diagnose
-from tests.unit.statefulset.test_etcdctl import etcdctl_in
-from tests.unit.statefulset.test_inventory import MINIMAL, create_run
+from tests.unit.statefulset.inventories import MINIMAL, create_run
 
 DELETED = Pair(b"/a/1", bytes(10**6))
 KEYS = {7: [DELETED, Pair(b"/a/2", b"old"), Pair(b"/registry/pods/a/b", b"")], 0: [Pair(b"/a/2", b"new")]}

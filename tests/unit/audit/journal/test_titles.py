@@ -17,18 +17,18 @@ from requorum.hosts.procedures.bump import operations as bump
 from requorum.hosts.procedures.bump.changes import Force
 from tests.releases import PROJECT
 from tests.unit.builders import leaderless, stopped
-from tests.unit.diagnosis.test_manual_edits import DOCKER
+from tests.unit.diagnosis.observed_members import DOCKER
 from tests.unit.etcd.units import LAYOUTS
-from tests.unit.runtimes import test_compose, test_data_only, test_kubeadm, test_runtimes, test_transient_force
+from tests.unit.runtimes import compose_hosts, data_only_hosts, image_hosts, kubeadm_hosts, unit_hosts
 
 FORCE, JOIN, RESTART = "test_force_new_cluster[a]", "test_join[b]", "test_restart_survivor[a]"
 RECOVERY = "20270102T014608Z"
 HOSTS = {
-    "container": test_runtimes.CONTAINER_HOST,
-    "compose": test_compose.host("Engine=up Policy=always"),
-    "openshift": test_runtimes.POD_HOST,
-    "kubeadm": test_kubeadm.configured(leaderless(0)),
-    **{f"unit {name}": test_transient_force.host_with(layout[1]) for name, layout in LAYOUTS.items()},
+    "container": image_hosts.CONTAINER_HOST,
+    "compose": compose_hosts.host("Engine=up Policy=always"),
+    "openshift": image_hosts.POD_HOST,
+    "kubeadm": kubeadm_hosts.configured(leaderless(0)),
+    **{f"unit {name}": unit_hosts.host_with(layout[1]) for name, layout in LAYOUTS.items()},
 }
 
 
@@ -59,7 +59,7 @@ def test_a_start_on_the_bumped_copy_does_not_claim_the_flag(runtime):
 
 @pytest.mark.parametrize("command", [DOCKER.start, "systemctl start kv", "/opt/kv/run.sh"])
 def test_a_launcher_starts_on_the_forced_copy(command):
-    host = test_data_only.in_container(stopped(0), replace(DOCKER, start=command))
+    host = data_only_hosts.in_container(stopped(0), replace(DOCKER, start=command))
     staging = bump.stage_forced(host, RECOVERY, needs_login=False)
     starting = bump.start_on_forced(host, RECOVERY)
     assert titles_of("test_force_copy[a]", staging)[-1] == "Run etcd with --force-new-cluster on a copy in a sandbox"

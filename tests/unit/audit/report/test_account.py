@@ -21,7 +21,7 @@ from requorum.common.text import visible
 from requorum.common.times import duration
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, Loss, Unread
 from tests.unit.audit import journals, recoveries, sealed_runs
-from tests.unit.audit.report.test_render import RUNS, Page
+from tests.unit.audit.report.pages import RUNS, Page
 
 SURVIVOR = journals.SURVIVOR
 

@@ -23,7 +23,7 @@ from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import data, emptied, healthy, inventory, machine, name, names, stopped
 from tests.unit.diagnosis.choices import keeping
-from tests.unit.etcd.test_keyless import keyless
+from tests.unit.etcd.keyless_states import keyless
 
 TWO_WRITES = Writes(2, 102)
 UNCOMMITTED = Fork(100, (2, 102), written=TWO_WRITES)

@@ -12,14 +12,12 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
-from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.procedures.bump.rules import may_lose_writes, uses_kubernetes
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
-    conf,
     data,
     emptied,
     inventory,
@@ -34,20 +32,12 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.assessment.test_other_cluster import REFUSAL, bootstrap, new, serving
+from tests.unit.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
+from tests.unit.diagnosis.assessment.two_clusters import REFUSAL, bootstrap, new, serving
 from tests.unit.diagnosis.messages import advice, codes, proof
-from tests.unit.pods import pod_unit
-from tests.unit.procedures.restore.test_rules import SNAPSHOT
+from tests.unit.procedures.restore.restores import SNAPSHOT
 
 GROWN = (*bootstrap([0]), *(ConfChange(20 * n, "add", node(n), f"m{n}", (peer(n),), term=2) for n in (1, 2)))
-
-
-def kubeadm(facts: HostFacts, version: str = "3.5.16") -> HostFacts:
-    """Return the host as a kubeadm node, which lists the members that existed when it joined."""
-    n = names(0, 1, 2).index(facts.name)
-    unit = pod_unit(KUBEADM.manifest, state="active/running" if facts.processes else "failed/failed", profile=KUBEADM)
-    machine = replace(facts.machine, etcd_version=version, etcdctl_version=version)
-    return replace(facts, unit=unit, machine=machine, conf=conf(n, range(n + 1)))
 
 
 def diagnosed(*hosts: HostFacts | UnreachableHost, using: Inventory | None = None) -> HostDiagnosis:
@@ -57,10 +47,6 @@ def diagnosed(*hosts: HostFacts | UnreachableHost, using: Inventory | None = Non
 def original(n: int, **more: object) -> DataDir:
     found = data(n, **{"changes": GROWN, "samples": {5: (2, 111)}, **more})  # type: ignore[arg-type]
     return replace(found, first_start=1000, user_keys=("/registry/configmaps/kube-system/kubeadm-config",))
-
-
-def bare(revision: int = 300) -> DataDir:
-    return replace(new(0, [0], revision=revision), is_kubernetes=True, is_bare_control_plane=True)
 
 
 def crashing(n: int) -> HostFacts:

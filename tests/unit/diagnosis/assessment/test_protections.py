@@ -31,10 +31,10 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.diagnosis.choices import decided, keeping
-from tests.unit.diagnosis.hazards.test_deleted_data import with_open_files
-from tests.unit.diagnosis.hazards.test_misplaced_data import BAK, near, wal_data
+from tests.unit.diagnosis.hazards.deleted_files import with_open_files
+from tests.unit.diagnosis.hazards.nearby_copies import BAK, near, wal_data
 from tests.unit.diagnosis.messages import codes
-from tests.unit.diagnosis.verdict.test_leaderless import running
+from tests.unit.diagnosis.verdict.leaderless_members import running
 
 NOTHING_LOST = Means(compare=lambda *_: Shortfall())
 

@@ -14,7 +14,7 @@ from requorum.common.decisions import UNDECIDED
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
 from tests.unit.diagnosis.generated.model import USERS, World
-from tests.unit.diagnosis.generated.test_properties import (
+from tests.unit.diagnosis.generated.properties import (
     CANNOT_START,
     Violations,
     check,

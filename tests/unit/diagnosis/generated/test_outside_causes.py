@@ -4,9 +4,9 @@ Each state is compared with the one in which the same hosts are merely stopped, 
 """
 
 from __future__ import annotations
+from tests.unit.diagnosis.generated import properties
 
 import re
-from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
@@ -17,11 +17,12 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.data_dir import Crash, Trial
 from requorum.hosts.diagnosis.verdict import restart
-from tests.unit.diagnosis.generated import fakes, journals, test_properties
+from tests.unit.diagnosis.generated import fakes, journals, properties
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
 from tests.unit.diagnosis.generated.model import CAUSES, CIRCUMSTANCES, World
-from tests.unit.diagnosis.generated.test_properties import Violations, check, decode_state, drawn, is_whole, kept_writes
+from tests.unit.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
+from tests.unit.diagnosis.generated.properties import Violations, check, drawn, is_whole, kept_writes
 
 NAMES = {
     "bad-flag": journals.FLAG,
@@ -31,7 +32,6 @@ NAMES = {
     "bad-key": f"{journals.KEY} (owner root:root, mode 600)",
     "wrapper": "status 78",
 }
-SPREADS = ("current:{0}", "current current current:{0}", "lagging current:{0} current:{0}", "current:{0} " * 3)
 EXAMPLES = (
     "current:wrapper empty empty",
     "current:wrapper current:wrapper empty ONCE TRIED",
@@ -41,29 +41,9 @@ EXAMPLES = (
 )
 
 
-def decode_outside_state(choices: bytes, causes=CAUSES) -> str:
-    """Return a state with one cause on one host, a majority or all. In half of them, the data has no unusual fault."""
-    cause, spread, first, mixture, circumstances = choices[:5]
-    words = decode_state(choices[5:]).split()
-    hosts, options = [word for word in words if word.islower()], [word for word in words if word.isupper()]
-    if mixture < 128:
-        hosts = [re.sub(r"^[^:]+", ("current", "lagging", "current", "empty")[len(word) % 4], word) for word in hosts]
-    for index in range(first, first + (1, len(hosts) // 2 + 1, len(hosts))[spread % 3]):
-        hosts[index % len(hosts)] = f"{hosts[index % len(hosts)].partition(':')[0]}:{list(causes)[cause % len(causes)]}"
-    options += [one for bit, one in enumerate(("ONCE", "TRIED", "NO-SANDBOX")) if circumstances >> bit & 1]
-    return " ".join([*hosts, *options])
-
-
 def merely_stopped(world: World) -> World:
     words = (word for word in world.state.split() if word not in CIRCUMSTANCES)
     return World(re.sub(f":({'|'.join(CAUSES)})", ":stopped", " ".join(words)))
-
-
-def commands(world: World) -> Iterator[Outcome]:
-    """Yield the outcomes of the plain command, and of the one that it prints."""
-    first = recover(world.state)
-    yield first
-    yield recover(world.state, first.asked)
 
 
 def given_up(world: World, outcome: Outcome) -> set[str]:
@@ -110,7 +90,7 @@ def without_the_cause_the_same_command_ends_the_outage(world: World) -> Violatio
 
 
 def messages_are_complete_and_said_once(world: World) -> Violations:
-    return test_properties.find_bad_messages(commands(world))
+    return properties.find_bad_messages(commands(world))
 
 
 PROPERTIES = (
@@ -118,7 +98,7 @@ PROPERTIES = (
     a_refusal_names_the_cause,
     without_the_cause_the_same_command_ends_the_outage,
     messages_are_complete_and_said_once,
-    test_properties.advice_that_gives_up_data_has_true_evidence,
+    properties.advice_that_gives_up_data_has_true_evidence,
 )
 
 
@@ -174,7 +154,7 @@ def _remember_forever(monkeypatch):
     ("break_product", "find_violations", "fault"),
     [
         (_recommend_flags, a_failed_start_gives_up_no_data, "the failed start leads to"),
-        (_recommend_flags, test_properties.advice_that_gives_up_data_has_true_evidence, "with the evidence"),
+        (_recommend_flags, properties.advice_that_gives_up_data_has_true_evidence, "with the evidence"),
         (_blame_the_data, a_failed_start_gives_up_no_data, "dropping etcd-2"),
         (_say_nothing, a_refusal_names_the_cause, "the cause is not named"),
         (_say_nothing, messages_are_complete_and_said_once, "nothing follows"),
@@ -184,6 +164,6 @@ def _remember_forever(monkeypatch):
 def test_each_property_can_fail(break_product, find_violations, fault, state, monkeypatch):
     break_product(monkeypatch)
     monkeypatch.setitem(globals(), "recover", recover.__wrapped__)
-    monkeypatch.setattr(test_properties, "recover", recover)
+    monkeypatch.setattr(properties, "recover", recover)
     with pytest.raises(AssertionError, match=fault):
         check(find_violations, state)

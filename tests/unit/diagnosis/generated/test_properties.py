@@ -6,24 +6,39 @@ A failure prints its state in the notation of `model`. To keep that state as a t
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import product
 
 import pytest
-from hypothesis import HealthCheck, Phase, given, seed, settings
-from hypothesis import strategies as st
+from hypothesis import given
 
 from lab.drawn.messages import find_flaws
 from requorum.common.decisions import UNDECIDED, Decisions
-from requorum.common.problems import Evidence
 from requorum.run.loss import Loss, Unread
 from tests.unit.diagnosis.generated import fakes
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
-from tests.unit.diagnosis.generated.model import CONDITIONS, OPTIONS, ORIGINAL, SEPARATE, Host, World
+from tests.unit.diagnosis.generated.model import Host, World
+from tests.unit.diagnosis.generated.properties import (
+    CANNOT_START,
+    Violations,
+    advice_that_gives_up_data_has_true_evidence,
+    are_unrelated,
+    check,
+    drawn,
+    first_commands,
+    follow,
+    has_outside_cause,
+    is_original,
+    is_whole,
+    kept_writes,
+    messages_are_complete_and_said_once,
+    named,
+    source_of,
+    states,
+)
 
 EXAMPLES = (
     "current lagging:off empty PURGED",
@@ -51,7 +66,6 @@ EXAMPLES = (
     "bootstrapped+writes bootstrapped+writes current:stopped PURGED BUSY",
 )
 
-CANNOT_START = ("damaged", "damaged-wal", "no-wal", "crashing")
 BESIDE_LAGGING = [
     f"{third} lagging {kind} {options}".rstrip()
     for kind in (*CANNOT_START, "current:stopped", "current:off", "empty")
@@ -59,33 +73,6 @@ BESIDE_LAGGING = [
     for options in ("", "PURGED RESUMED")
 ]
 """A member lags. The third host is gone, or has lost its data and gives that member a quorum."""
-
-GIVES_UP = re.compile("--(survivor|lost|replace|accept-loss|restore|to-revision|rescue)")
-
-Violations = Iterator[tuple[Outcome, str]]
-
-
-def states() -> st.SearchStrategy[str]:
-    """Draw each state as one value. With a draw for each choice, Hypothesis spends most examples on near-duplicates."""
-    return st.binary(min_size=22, max_size=22).map(decode_state)
-
-
-def decode_state(choices: bytes) -> str:
-    """Return a state in which a host is reached. Its hosts share a few faults, as they do after one accident."""
-    remaining, reached = iter(choices), ["running", "stopped"]
-
-    def pick(values):
-        """A lower byte gives an earlier value, so a state shrinks towards one healthy host."""
-        return values[next(remaining) * len(values) // 256]
-
-    count = pick([1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5])
-    options = [one for one in OPTIONS if pick([False] * (1 if one == "PURGED" else 5) + [True])]
-    kinds = [*ORIGINAL, *ORIGINAL, *SEPARATE, *(f"{kind}+writes" for kind in SEPARATE)]
-    faults = [pick(kinds) for _ in range(4)][: pick([1, 2, 3, 4])]
-    hosts = [(pick(["current", *faults]), pick([*sorted(reached * 8), *CONDITIONS, "off"])) for _ in range(count)]
-    if not any(condition in reached for _, condition in hosts):
-        hosts[0] = hosts[0][0], "running"
-    return " ".join([*(f"{kind}:{condition}".removesuffix(":running") for kind, condition in hosts), *options])
 
 
 # What an operator may run
@@ -105,17 +92,6 @@ def choose(world: World, survivor: Host) -> Outcome:
     return recover(world.state, outcome.given | naming)
 
 
-def first_commands(world: World) -> Iterator[Outcome]:
-    yield recover(world.state, UNDECIDED)
-    for host in world.reached:
-        if host.has_usable_data:
-            yield recover(world.state, Decisions(survivor=name_of(host)))
-
-
-def follow(world: World, outcome: Outcome) -> Outcome:
-    return recover(world.state, outcome.given | outcome.asked)
-
-
 def plans(world: World) -> Iterator[Outcome]:
     """Yield every outcome that acts, of the commands above and of each without `--accept-loss`."""
     outcomes = [one for first in first_commands(world) for one in (first, follow(world, first))]
@@ -127,23 +103,9 @@ def plans(world: World) -> Iterator[Outcome]:
 # What an outcome means for the real hosts
 
 
-def named(world: World, *names: str) -> list[Host]:
-    return [host for host in world.hosts if name_of(host) in names]
-
-
-def are_unrelated(one: Host, other: Host) -> bool:
-    return one is not other and "unrelated" in (one.kind, other.kind)
-
-
 def look_unrelated(one: Host, other: Host) -> bool:
     """Two clusters of one whose settings list only themselves have nothing in common either."""
     return are_unrelated(one, other) or (one is not other and one.kind == other.kind == "bootstrapped-alone")
-
-
-def has_outside_cause(world: World) -> bool:
-    """Return whether etcd runs where it can be neither inspected nor fenced, or no reached host has data to keep."""
-    is_hidden = any(host.is_running and not host.is_reached for host in world.hosts)
-    return is_hidden or not any(host.has_usable_data for host in world.hosts)
 
 
 def is_salvage_due(world: World, outcome: Outcome) -> bool:
@@ -151,39 +113,6 @@ def is_salvage_due(world: World, outcome: Outcome) -> bool:
     return outcome.salvages and all(
         host.disk.member.is_learner or host.kind == "removed" or not host.can_start
         for host in named(world, outcome.given.survivor) or filter(lambda one: one.has_usable_data, world.reached)
-    )
-
-
-def source_of(world: World, outcome: Outcome) -> Host:
-    """Return the host whose data the cluster will have: a member that serves, or else the one with the newest log."""
-    members = [host for host in named(world, outcome.survivor, *outcome.members) if host.disk]
-    return max(members, key=lambda host: (bool(host.leader), host.disk.last, name_of(host) == outcome.survivor))
-
-
-def kept_writes(world: World, outcome: Outcome) -> set[str]:
-    """Return the source's writes. One that it has skipped is kept as long as a member that stays has it."""
-    source = source_of(world, outcome).disk
-    staying = {key for host in named(world, *outcome.members) if host.disk for key in host.disk.writes}
-    # Without an alarm, stopped members are compared only if their revisions differ (docs/design/diagnosis.md, Limits).
-    is_visible = (
-        source_of(world, outcome).leader
-        or "CORRUPT" in world.options
-        or any(
-            host.is_readable and host.disk and host.disk.log == source.log and not host.disk.skipped
-            for host in world.reached
-        )
-    )
-    return set(source.writes) | (staying & {source.skipped} if is_visible else {source.skipped})
-
-
-def is_whole(world: World, outcome: Outcome) -> bool:
-    """Return whether every reached host ends as a member. An unrelated machine and a host declared lost need not."""
-    if not (outcome.acts or outcome.verdict == "healthy"):
-        return False
-    source, placed = source_of(world, outcome), {*outcome.members, *outcome.joiners, *outcome.given.lost}
-    return all(
-        name_of(host) in placed or are_unrelated(host, source) or (host.leader and host.leader is source.leader)
-        for host in world.reached
     )
 
 
@@ -247,12 +176,6 @@ def no_write_is_dropped_without_a_flag(world: World) -> Violations:
             is_accepted = plan.given.accept_loss or name_of(host) in plan.given.replace
             if host.disk and not is_accepted and not set(host.disk.committed) <= kept_writes(world, plan):
                 yield plan, "committed writes are dropped"
-
-
-def is_original(world: World) -> bool:
-    """Return whether nobody has made another history on purpose."""
-    kinds = ("current", "lagging", "empty", "bootstrapped", *CANNOT_START)
-    return all(host.kind in kinds and not host.has_later_writes for host in world.hosts)
 
 
 def the_printed_command_keeps_readable_writes(world: World) -> Violations:
@@ -335,32 +258,6 @@ def an_unrelated_cluster_is_touched_only_if_named(world: World) -> Violations:
                     yield plan, "an unrelated cluster is changed"
 
 
-def advice_that_gives_up_data_has_true_evidence(world: World) -> Violations:
-    """The model says which evidence there can be. Intact hosts that were all reached provide none."""
-    possible = set()
-    if any(not host.is_reached or host.kind == "unrelated" for host in world.hosts):
-        possible.add(Evidence.UNREACHABLE_HOST)
-    if any(host.kind not in ("current", "lagging") or host.cause == "unmounted" for host in world.hosts):
-        possible |= {Evidence.DAMAGED_DATA, Evidence.MISSING_DATA, Evidence.CONFLICTING_DATA}
-    if "CORRUPT" in world.options:
-        possible.add(Evidence.CONFLICTING_DATA)
-    for outcome in first_commands(world):
-        requested = {Evidence.OPERATOR_REQUEST} if outcome.given else set()
-        for problem in outcome.problems:
-            advice = f"{problem.remedy} {problem.decisions}"
-            if GIVES_UP.search(advice) and problem.evidence not in possible | requested:
-                yield outcome, f"{problem.code} gives up data with the evidence {problem.evidence}"
-
-
-def find_bad_messages(outcomes: Iterable[Outcome]) -> Violations:
-    for outcome in outcomes:
-        yield from ((outcome, flaw) for text in (outcome.output, *outcome.messages) for flaw in find_flaws(text))
-
-
-def messages_are_complete_and_said_once(world: World) -> Violations:
-    return find_bad_messages(one for first in first_commands(world) for one in (first, follow(world, first)))
-
-
 PROPERTIES = (
     any_usable_host_can_be_chosen,
     a_refusal_has_flags_or_an_outside_cause,
@@ -376,35 +273,6 @@ PROPERTIES = (
     messages_are_complete_and_said_once,
     advice_that_gives_up_data_has_true_evidence,
 )
-
-
-def describe(state: str, outcome: Outcome, fault: str) -> str:
-    parts = (
-        {"problems": outcome.codes, "asks for": outcome.asked.flags}
-        if outcome.codes
-        else {"keeps": outcome.members, "joins": outcome.joiners}
-    )
-    result = "; ".join([outcome.verdict, *(f"{label} {' '.join(words)}" for label, words in parts.items() if words)])
-    return f'"{state}" with [{outcome.given}]: {fault} ({result})'.replace(".example.com", "")
-
-
-def check(find_violations, state: str) -> None:
-    for outcome, fault in find_violations(World(state)):
-        raise AssertionError(describe(state, outcome, fault))
-
-
-def drawn(test):
-    """Apply the settings with which states are drawn."""
-    limits = settings(
-        max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "50")),
-        database=None,
-        deadline=None,
-        # The mutation tests load a profile that does not shrink.
-        phases=[phase for phase in (Phase.generate, Phase.shrink) if phase in settings.default.phases],
-        report_multiple_bugs=False,
-        suppress_health_check=[HealthCheck.too_slow],
-    )
-    return seed(os.environ.get("REQUORUM_SEED", "1"))(limits(test))
 
 
 @pytest.mark.parametrize("find_violations", PROPERTIES)

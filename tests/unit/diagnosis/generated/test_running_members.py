@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 from requorum.common.decisions import Decisions
 from requorum.run.loss import Unread
 from tests.unit.builders import name
-from tests.unit.diagnosis.generated import fakes, test_properties
+from tests.unit.diagnosis.generated import fakes, properties
 from tests.unit.diagnosis.generated.adapter import recover
 from tests.unit.diagnosis.generated.fakes import name_of
 from tests.unit.diagnosis.generated.model import OBSTACLES, World
-from tests.unit.diagnosis.generated.test_outside_causes import SPREADS, commands, decode_outside_state
-from tests.unit.diagnosis.generated.test_properties import GIVES_UP, Violations, check, drawn
+from tests.unit.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
+from tests.unit.diagnosis.generated.properties import GIVES_UP, Violations, check, drawn
 
 NAMES = {"leak": "limit on open files (1024)", "firewall": "does not serve clients at", "mystery": "cause is unknown"}
 
@@ -37,8 +37,8 @@ def following_the_advice_keeps_an_intact_majority(world: World) -> Violations:
 
 def check_properties(state: str) -> None:
     check(following_the_advice_keeps_an_intact_majority, state)
-    check(test_properties.advice_that_gives_up_data_has_true_evidence, state)
-    check(test_properties.messages_are_complete_and_said_once, state)
+    check(properties.advice_that_gives_up_data_has_true_evidence, state)
+    check(properties.messages_are_complete_and_said_once, state)
 
 
 @drawn

@@ -9,7 +9,6 @@ import pytest
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
@@ -23,28 +22,17 @@ from tests.unit.builders import (
     machine,
     members,
     name,
-    process,
     stopped,
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.hazards.deleted_files import DELETED, MEMBER, gone, with_open_files
 from tests.unit.diagnosis.messages import advice, codes, text
-from tests.unit.diagnosis.test_manual_edits import DOCKER
-from tests.unit.runtimes.test_data_only import in_container
+from tests.unit.diagnosis.observed_members import DOCKER
+from tests.unit.runtimes.data_only_hosts import in_container
 
-MEMBER = "/var/lib/etcd/member"
-DELETED = (OpenFile(9, f"{MEMBER}/snap/db (deleted)"), OpenFile(13, f"{MEMBER}/wal/0-0.wal (deleted)"))
 MOVED = (OpenFile(13, "/var/lib/etcd/old/wal/0-0.wal"), OpenFile(9, "/var/lib/etcd/old/snap/db"))
 HIDDEN = (OpenFile(9, f"{MEMBER}/snap/db (not seen from the host)"),)
-
-
-def with_open_files(of: HostFacts, files: tuple[OpenFile, ...] = DELETED) -> HostFacts:
-    return replace(of, processes=(replace(process(), only_open=files),))
-
-
-def gone(n: int, files: tuple[OpenFile, ...] = DELETED) -> HostFacts:
-    """Return a running member that has lost its quorum and its data directory."""
-    return with_open_files(facts(n, machine=machine(n, has_wal=False)), files)
 
 
 def refused(found: HostDiagnosis) -> str:

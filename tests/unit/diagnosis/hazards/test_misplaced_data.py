@@ -20,7 +20,6 @@ from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.inventory.decisions import with_decisions
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
-    STOPPED,
     conf,
     data,
     emptied,
@@ -35,17 +34,11 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.hazards.nearby_copies import BAK, near, wal_data
 from tests.unit.diagnosis.messages import codes, proof
-from tests.unit.diagnosis.test_manual_edits import DOCKER
+from tests.unit.diagnosis.observed_members import DOCKER
 from tests.unit.facts.samples import VERSIONS, Sample
-from tests.unit.runtimes.test_data_only import in_container
-
-BAK = "/var/lib/etcd/member.bak"
-
-
-def near(*paths: str, **more: object) -> HostFacts:
-    """Return etcd-1, stopped and without member data, with etcd data in these directories."""
-    return replace(emptied(1, STOPPED), machine=machine(1, has_wal=False, nearby_data=paths, **more))
+from tests.unit.runtimes.data_only_hosts import in_container
 
 
 def database_only(revision: int) -> HostFacts:
@@ -129,14 +122,6 @@ def test_misplaced_data_is_reported_when_no_host_has_its_data() -> None:
     assert refused.verdict is Verdict.UNPROVEN
     assert f"{name(1)}: Its data is gone. There is etcd data in {BAK}." in proof(refused)
     assert refused.problems[0].code == "misplaced-data"
-
-
-def wal_data(n: int, **more: object) -> DataDir:
-    """Return the survivor's data (n = 0, last start at 900), or an older copy that ends at entry 60."""
-    if n == 0:
-        return replace(data(0, samples={32: (2, 7)}), last_start=900)
-    fields = {"last": (2, 60), "commit": 60, "consistent": 60, "revision": 40, "samples": {32: (2, 7)}, **more}
-    return replace(data(n, **fields), last_start=800)  # type: ignore[arg-type]
 
 
 SHARED = frozenset({name(0)})

@@ -40,10 +40,9 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.diagnosis.preflight.sized_members import GIB, of_size, with_quota
 from tests.unit.etcd import units
-from tests.unit.runtimes.test_data_only import in_container
-
-GIB = 1 << 30
+from tests.unit.runtimes.data_only_hosts import in_container
 
 
 def raised(kind: str = "NOSPACE") -> DataDir:
@@ -51,10 +50,6 @@ def raised(kind: str = "NOSPACE") -> DataDir:
     found = data(0)
     assert found.db is not None
     return replace(found, db=replace(found.db, alarms=(Alarm(1, kind),), size=2 * GIB if kind == "NOSPACE" else 20480))
-
-
-def with_quota(host: HostFacts, quota: str) -> HostFacts:
-    return replace(host, conf=conf(0, ETCD_QUOTA_BACKEND_BYTES=quota))
 
 
 FULL = leaderless(0, raised())
@@ -90,16 +85,6 @@ def test_no_alarm_means_no_problem() -> None:
     for host in (leaderless(0), healthy(0), facts(0)):
         assert check_quota(host, host) == check_quota(emptied(1), host) == []
         assert operations.etcd.disarm_nospace(host) == []
-
-
-def of_size(size: int, host: HostFacts, quota: str = "") -> HostFacts:
-    """Return the host with this database size and quota, and no alarm."""
-    host = with_quota(host, quota)
-    if host.api.status is not None:
-        return replace(host, api=replace(host.api, status=replace(host.api.status, db_bytes=size)))
-    assert host.data is not None
-    assert host.data.db is not None
-    return replace(host, data=replace(host.data, db=replace(host.data.db, size=size)))
 
 
 @pytest.mark.parametrize("survivor", [healthy(0), leaderless(0)])

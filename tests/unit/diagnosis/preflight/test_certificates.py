@@ -10,7 +10,6 @@ from typing import cast
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from lab import authority
 from requorum.hosts.diagnosis.preflight.certificate_expiry import check_client_certificates
 from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, ca_hosts, certificate_orders
 from requorum.hosts.facts.host import HostFacts
@@ -34,29 +33,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files, public
-
-WHERE = {0: "10.0.0.10", 1: "10.0.0.11", 2: "10.0.0.12"}
-SETTINGS = tuple(
-    (key.strip(), value.strip())
-    for key, _, value in (line.partition("=") for line in authority.extensions().splitlines())
-    if value and "ENV" not in value
-)
-SIGNS = Ca(True, CA, public("ca"), (), frozenset({"etcd_ca", "etcd_v3_ca_server", "etcd_v3_ca_peer"}), SETTINGS)
-
-
-def host(n: int, leaf: bytes | None, trusted: bytes | None = CA, **more: object) -> HostFacts:
-    urls = {
-        "ETCD_INITIAL_ADVERTISE_PEER_URLS": f"https://{WHERE[n]}:2380",
-        "ETCD_ADVERTISE_CLIENT_URLS": f"https://{WHERE[n]}:2379",
-    }
-    found = replace(emptied(n), conf=conf(n, **CONF, **urls), certificates=files(leaf, trusted))
-    return replace(found, **more)  # type: ignore[arg-type]
-
-
-def leaf(n: int, issuer: str = "ca") -> bytes:
-    return certificate("leaf", issuer, [WHERE[n], name(n)])
-
+from tests.unit.diagnosis.preflight.certified_hosts import SIGNS, WHERE, host, leaf
+from tests.unit.made_certificates import CA, NOW, OTHER, certificate, encoded, files, public
 
 SURVIVOR = host(0, leaf(0), ca=SIGNS)
 NEW = host(2, None, None)

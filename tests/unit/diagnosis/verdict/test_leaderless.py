@@ -9,37 +9,17 @@ import pytest
 from requorum.common.decisions import Decisions
 from requorum.hosts import operations
 from requorum.hosts.changes.restart import KillHung
-from requorum.hosts.diagnosis.preflight.stopped import exit_key
-from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.facts.machine.process import parse_open_files
-from requorum.hosts.facts.network.peers import Link, Outcome
+from requorum.hosts.facts.network.peers import Outcome
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.survey.leaderless import should_have_leader
-from requorum.inventory.decisions import with_decisions
 from requorum.run.verdict import Verdict
-from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey
-from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.verdict.test_restart import codes, diagnosed, run_for, start_marker
-from tests.unit.runtimes.test_runtimes import container_unit, pod_unit
-
-
-def running(n: int, state: State = State.WAITING, outcome: Outcome = Outcome.ANSWERED) -> HostFacts:
-    host = leaderless(n)
-    links = tuple(Link(name(n), name(k), f"https://{name(k)}:2380", outcome) for k in range(3) if k != n)
-    seen = Activity(host.processes[0], state, ("/dev/sdb on /srv",), (f"error of m{n}",))
-    return replace(host, activity=seen, links=links)
-
-
-def after_start(host: HostFacts) -> HostFacts:
-    return replace(host, marker=start_marker((exit_key(host), "panic: unknown")))
-
-
-def with_survivor(*hosts: HostFacts, accept_loss: bool = False) -> HostDiagnosis:
-    given = with_decisions(inventory(), Decisions(survivor=name(0), accept_loss=accept_loss))
-    return diagnose(given, with_starts(survey(*hosts)))
+from tests.unit.builders import data, emptied, healthy, leaderless, name, names, stopped
+from tests.unit.diagnosis.verdict.leaderless_members import after_start, running, with_survivor
+from tests.unit.diagnosis.verdict.stopped_members import codes, diagnosed, run_for
+from tests.unit.pods import container_unit, pod_unit
 
 
 @pytest.mark.parametrize("peers", [(healthy(0), healthy(2)), (running(0), emptied(2))], ids=["quorum", "no quorum"])

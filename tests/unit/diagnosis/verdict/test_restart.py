@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
-from requorum.hosts.diagnosis.preflight.stopped import EXITS, START
-from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.diagnosis.preflight.stopped import EXITS
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.state.ending import Ending
-from requorum.hosts.procedures.registry import means_of, uncorrected
+from requorum.hosts.procedures.registry import uncorrected
 from requorum.hosts.procedures.start.procedure import StartRepair
-from requorum.hosts.recovery.run import Run
-from requorum.run.diagnosis import RepairWork
-from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,
     healthy,
-    inventory,
     leaderless,
     members,
     name,
@@ -32,33 +25,9 @@ from tests.unit.builders import (
     node,
     recovery_marker,
     stopped,
-    survey,
     unreachable,
 )
-
-
-def run_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
-    run = Run("plan", inventory(len(hosts), lost=lost), Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
-    run.survey, repair = survey(*hosts), StartRepair(run)
-    run.adopt_recovery()
-    run.diagnosis = repair.diagnose(diagnose(run.inventory, run.survey, means=means_of(run)))
-    return run
-
-
-def diagnosed(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> HostDiagnosis:
-    return run_for(*hosts, lost=lost).current_diagnosis
-
-
-def codes(found: HostDiagnosis) -> list[str]:
-    return [problem.code for problem in found.problems]
-
-
-def with_machine(facts: HostFacts, **values: object) -> HostFacts:
-    return replace(facts, machine=replace(facts.machine, **values))  # type: ignore[arg-type]
-
-
-def start_marker(*details: tuple[str, str]) -> Marker:
-    return replace(recovery_marker(), forces=False, repairs=(RepairWork(START, names(1), details),))
+from tests.unit.diagnosis.verdict.stopped_members import codes, diagnosed, run_for, start_marker, with_machine
 
 
 def test_newest_wal_starts_first_and_the_emptied_member_is_replaced() -> None:

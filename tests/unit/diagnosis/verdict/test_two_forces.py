@@ -7,8 +7,6 @@ from itertools import permutations
 
 import pytest
 
-from requorum.etcd.api.responses import Member
-from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts import operations
 from requorum.hosts.changes.files import RemoveFile
@@ -16,7 +14,7 @@ from requorum.hosts.diagnosis.lineage import find_stale_members
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.marker import PATH, Marker, line_of
+from requorum.hosts.facts.marker import PATH, Marker
 from requorum.run.loss import SINCE_FORCED
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
@@ -36,36 +34,13 @@ from tests.unit.builders import (
     names,
     node,
     peer,
-    recovery_marker,
     stopped,
     survey,
     unreachable,
 )
 from tests.unit.diagnosis.messages import advice, proof, text
+from tests.unit.diagnosis.verdict.earlier_force import FIRST, R1, SECOND, ids, marker_of, rejoined, stored
 
-
-def rejoined(n: int, time: int = 1) -> Member:
-    """Return the new member with which host n rejoins."""
-    return replace(member(n), id=node(n) + 16 * time)
-
-
-def marker_of(recovery: str, survivor: int, *listed: Member, earlier: Marker | None = None) -> Marker:
-    lines = tuple(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in listed)
-    return replace(recovery_marker(survivor), recovery=recovery, members=lines, earlier=earlier)
-
-
-def stored(own: Member, listed: tuple[Member, ...], removed: tuple[int, ...] = (), index: int = 100) -> DataDir:
-    found = data(0, listed, last=(index // 50, index), commit=index, consistent=index, removed=removed)
-    assert found.log is not None
-    return replace(found, log=replace(found.log, node_id=own.id))
-
-
-def ids(*listed: Member) -> tuple[int, ...]:
-    return tuple(m.id for m in listed)
-
-
-FIRST, SECOND = "20261105-0300", "20261205-0300"
-R1 = marker_of(FIRST, 0, *members(*THREE))
 R2 = marker_of(SECOND, 0, member(0), rejoined(1), earlier=R1)
 """Host 0 was forced twice. Host 1 joined after the first time, and host 2 stayed away."""
 

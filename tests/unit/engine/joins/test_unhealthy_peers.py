@@ -12,7 +12,7 @@ import pytest
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.joins.join import unhealthy_peers
 from tests.unit.builders import name, names
-from tests.unit.plugin.scheduling.test_serial_steps import RUNBOOK
+from tests.unit.plugin.scheduling.runbook_files import RUNBOOK
 
 
 def cluster(*healthy: int, whole: bool = True) -> Cluster:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import threading
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
 
@@ -39,6 +38,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.engine.survey.scripted_host import Scripted
 from tests.unit.etcd.units import RHEL, VENDOR, unit
 from tests.unit.facts.fake_systemd_host import printed_files
 from tests.unit.local_shell import LocalShell, StreamsByFetch
@@ -48,52 +48,6 @@ from tests.unit.pods import pod_unit
 def at(revision: int, host: HostFacts) -> HostFacts:
     assert host.api.status is not None
     return replace(host, api=replace(host.api, status=replace(host.api.status, revision=revision)))
-
-
-@dataclass(frozen=True)
-class Scripted(Surveyor):
-    """A surveyor that returns the given facts."""
-
-    first: dict[str, HostFacts | UnreachableHost] = field(default_factory=dict)
-    later: dict[str, HostFacts] = field(default_factory=dict)
-    on_disk: DataDir | None = None
-    logged: float | None = None
-
-    def one_or_unreachable(
-        self, name: str, known: HostFacts | UnreachableHost | None = None
-    ) -> HostFacts | UnreachableHost:
-        return self.first[name]
-
-    def again(self, facts: HostFacts, *names: str) -> HostFacts:
-        if facts.name not in self.later:
-            raise RemoteError(facts.name, expected="an answer", found="none", advice="")
-        return self.later[facts.name]
-
-    def data(self, facts: HostFacts) -> DataDir:
-        assert self.on_disk is not None
-        return self.on_disk
-
-    def crash(self, facts: HostFacts) -> None:
-        return None
-
-    def ending(self, facts: HostFacts) -> None:
-        return None
-
-    def leader_lost(self, facts: HostFacts) -> float | None:
-        return self.logged
-
-    def _with_listening_peers(self, reached: Mapping[str, HostFacts], seconds: float) -> dict[str, HostFacts]:
-        foreign_urls(list(reached.values()))
-        return {}
-
-    def _activity(self, facts: HostFacts) -> None:
-        return None
-
-    def _with_links(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
-        return {}
-
-    def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
-        return {}
 
 
 @pytest.mark.parametrize(

@@ -33,8 +33,8 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.engine.survey.test_survey_batches import SAMPLE, Counted, deaf, printed
-from tests.unit.facts.deployment.test_runtime_parsing import RUN, TEXTS, of_pod, of_unit
+from tests.unit.engine.survey.counted_host import SAMPLE, Counted, deaf, printed
+from tests.unit.facts.deployment.runtime_outputs import RUN, TEXTS, of_pod, of_unit
 
 AS_INSTALLED = "-v /var/lib/etcd/:/var/lib/etcd/:z"
 HOST_PATH = "path: /var/lib/etcd\n"

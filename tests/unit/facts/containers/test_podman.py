@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.etcd.test_quadlet import DROP_IN, ENVIRONMENT, FOLDER, GENERATED, QUADLET, VOLUMES
+from tests.unit.etcd.quadlets import DROP_IN, ENVIRONMENT, FOLDER, GENERATED, QUADLET, VOLUMES
 from tests.unit.etcd.units import IMAGE, OWN, unit
-from tests.unit.facts.deployment.test_discovery import MEMBER, error_on, found_on
+from tests.unit.facts.deployment.discoveries import MEMBER, error_on, found_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 
 

@@ -19,8 +19,8 @@ from requorum.hosts.procedures.companions import describe_companions
 from requorum.inventory.model import Launching
 from requorum.run.description import NOT_BINDING
 from tests.unit.etcd.units import unit
-from tests.unit.facts.deployment.test_discovery import SYSTEM
-from tests.unit.facts.deployment.test_launchers import SETTINGS, SUPERVISOR
+from tests.unit.facts.deployment.discoveries import SYSTEM
+from tests.unit.facts.deployment.supervised_member import SETTINGS, SUPERVISOR
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 

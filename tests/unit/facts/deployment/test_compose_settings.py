@@ -10,52 +10,18 @@ from typing import Any
 import pytest
 
 from requorum.etcd.config import bitnami
-from requorum.etcd.config.compose.project import Created, Project
+from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
-from requorum.etcd.config.model import ConfigError, EtcdConfig, Port
+from requorum.etcd.config.model import ConfigError, Port
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.remote.probes.files import Files, parse_files
 from requorum.remote.recording import recorded_output
+from tests.unit.facts.deployment.compose_reports import COMMAND, PROJECT, container, read, reported, volume
 
-PROJECT = Project("kv", "etcd", "/kv", ("/kv/compose.yaml",))
-COMMAND = ("etcd", "--data-dir=/data", "--advertise-client-urls=http://kv:2379")
 ANONYMOUS = f"/docker/volumes/{'a' * 64}/_data"
-VOLUMES = {
-    "plain": {"name": "kv_plain"},
-    "external": {"name": "kv_external", "external": True},
-    "bound": {"name": "kv_bound", "driver_opts": {"o": "bind", "device": "/ssd"}},
-    "nfs": {"name": "kv_nfs", "driver_opts": {"type": "nfs", "device": ":/export"}},
-}
-NETWORKS = {"lan": {"driver": "macvlan"}, "shared": {"external": True}}
 PORTS = [{"published": "2379", "target": 2379}]
-
-
-def volume(source: str = "") -> list[dict[str, str]]:
-    return [{"type": "bind" if source.startswith("/") else "volume", "source": source, "target": "/data"}]
-
-
-def container(source: str = "") -> Created:
-    names = (("/data", source.split("/")[-2]),) if source.endswith("/_data") else ()
-    return Created("etcd:3", command=COMMAND, mounts=((source, "/data"),) if source else (), volume_names=names)
-
-
-def reported(**keys: object) -> Files:
-    service = {"image": "etcd:3", "command": COMMAND, "network_mode": "host", "volumes": volume("/srv"), **keys}
-    answers = {
-        "compose": json.dumps({"services": {"etcd": service}, "volumes": VOLUMES, "networks": NETWORKS}),
-        **{f"volume kv_{name}": f"absent\n/docker/volumes/kv_{name}/_data\n" for name in VOLUMES},
-        "volume kv_external": 'reported\n\n{"Options": {"o": "bind", "device": "/external"}}',
-        "image old": '{"Id": "old"}',
-        "image etcd:2": "",
-    }
-    texts = {"/kv/compose.yaml": f"services:\n  etcd:\n    command: {' '.join(COMMAND)}\n"}
-    return Files(texts, ("/kv/.env",), answers={**answers, "image etcd:3": '{"Id": "new"}'})
-
-
-def read(files: Files, created: Created | None = None) -> EtcdConfig:
-    return compose_settings.read_settings("a", PROJECT, created, files)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
 from requorum.hosts.launchers.containers.docker import ENGINE
 from tests.unit.etcd.units import IMAGE, OWN, unit
-from tests.unit.facts.deployment.test_discovery import error_on, found_on
+from tests.unit.facts.deployment.discoveries import error_on, found_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import LocalShell, stand_in
 

@@ -10,36 +10,24 @@ import pytest
 
 from requorum.etcd.config.env_file import EnvFile
 from requorum.hosts.facts.machine.process import IS_RUNNING
-from requorum.hosts.launchers.discovery.discover import discover
 from requorum.hosts.launchers.facts import config_files, discovery, preamble
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
-from requorum.hosts.launchers.facts.resolve import Deployment, interpret
+from requorum.hosts.launchers.facts.resolve import interpret
 from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOL
 from requorum.remote import RemoteError
 from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import recorded_output
 from tests.unit.etcd.units import CONF, DEBIAN, DEFAULT, ENV, LAYOUTS, OWN, VENDOR, flags, parsed, unit, variables
+from tests.unit.facts.deployment.discoveries import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 
-SYSTEM = "/etc/systemd/system"
-MEMBER = unit(f"ExecStart=/opt/kv/bin/etcd{flags()}")
 OTHER = unit("ExecStart=/usr/bin/etcd --name=events --data-dir=/var/lib/events")
 
 
 @pytest.fixture
 def host(tmp_path_factory: pytest.TempPathFactory) -> FakeSystemdHost:
     return FakeSystemdHost(tmp_path_factory.mktemp("host"))  # a path without "etcd" in it
-
-
-def found_on(host: FakeSystemdHost, named: str = "") -> Deployment:
-    return discover("h", host, named)  # type: ignore[arg-type]
-
-
-def error_on(host: FakeSystemdHost, named: str = "") -> DiscoveryError:
-    with pytest.raises(DiscoveryError) as raised:
-        found_on(host, named)
-    return raised.value
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import socket
 from pathlib import Path
 
@@ -16,9 +15,9 @@ from requorum.hosts.launchers.facts.offline import find_data_dir
 from requorum.inventory import Ssh
 from requorum.inventory.init_errors import MemberListError
 from tests.unit.etcd.units import DEBIAN, DEFAULT, OWN, VENDOR, flags, unit
-from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
+from tests.unit.facts.deployment.discoveries import MEMBER, SYSTEM, error_on, found_on
+from tests.unit.facts.deployment.foreign_hosts import add_container, service
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
-from tests.unit.local_shell import stand_in
 
 ROOT = Path(__file__).parents[4]
 BITNAMI = ["/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh"]
@@ -27,21 +26,6 @@ BITNAMI = ["/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd
 @pytest.fixture
 def host(tmp_path_factory: pytest.TempPathFactory) -> FakeSystemdHost:
     return FakeSystemdHost(tmp_path_factory.mktemp("host"))
-
-
-def add_container(
-    host: FakeSystemdHost, name: str, labels: dict[str, str], image: str = "coreos/etcd:v3", *, is_retired: bool = False
-) -> None:
-    stand_in(host.root / "fakes", "docker", "exit 1")
-    state, policy = ({"Status": "exited"}, "unless-stopped") if is_retired else ({}, "always")
-    config = {"ID": f"id-{name}", "Name": f"/{name}", "State": state, "Config": {"Image": image, "Labels": labels}}
-    files = {"config.v2.json": config, "hostconfig.json": {"RestartPolicy": {"Name": policy}}}
-    host.write({f"/var/lib/docker/containers/{name}/{file}": json.dumps(value) for file, value in files.items()})
-
-
-def service(name: str) -> dict[str, str]:
-    labels = {"project": "kv", "service": name, "project.working_dir": "/kv"}
-    return {f"com.docker.compose.{key}": value for key, value in labels.items()}
 
 
 def salvage(path: str) -> str:

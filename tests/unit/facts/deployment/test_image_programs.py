@@ -11,7 +11,7 @@ from requorum.hosts.facts.shell import CTL
 from requorum.hosts.launchers.containers.docker import DOCKER
 from requorum.hosts.launchers.facts import preamble
 from requorum.hosts.launchers.facts.runtime import CONTAINER, ETCD, FIND, NODE_UNITS, SERVICE, TOOLS
-from tests.unit.etcd.test_quadlet import quadlet
+from tests.unit.etcd.quadlets import quadlet
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 

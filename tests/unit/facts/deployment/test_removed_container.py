@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.unit.facts.deployment.test_discovery import error_on
+from tests.unit.facts.deployment.discoveries import error_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 

@@ -29,8 +29,8 @@ from tests.unit.builders import (
     unreachable,
     with_advisor,
 )
-from tests.unit.platforms.flannel.test_operations import MINE, OTHER, conf, on, text
-from tests.unit.procedures.restore.test_rules import ALL, RECOVERY, marker_of
+from tests.unit.platforms.flannel.flannel_hosts import MINE, OTHER, conf, on, text
+from tests.unit.procedures.restore.restores import ALL, RECOVERY, marker_of
 
 
 class Unchanging(ClientHost):

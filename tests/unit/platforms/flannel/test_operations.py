@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,6 @@ from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.hosts.clients.flannel import config
 from requorum.hosts.clients.flannel import facts as flannel_facts
 from requorum.hosts.clients.flannel.changes import RestartFlannel
-from requorum.hosts.clients.flannel.config import FlanneldConf
 from requorum.hosts.clients.flannel.facts import (
     LEASES,
     NO_API,
@@ -24,7 +22,6 @@ from requorum.hosts.clients.flannel.facts import (
     SERVED,
     UNKNOWN,
     Flannel,
-    Lease,
 )
 from requorum.hosts.clients.flannel.operations import (
     remove_original,
@@ -48,28 +45,10 @@ from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
 from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
+from tests.unit.platforms.flannel.flannel_hosts import MINE, OTHER, conf, keys, on, text
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
 PENDING = ("flanneld",)
-MINE = Lease("10.1.5.0-24", "10.0.0.10", "2026-11-30T01:00:00.5Z")
-OTHER = Lease("10.1.7.0-24", "10.0.0.11", "2026-11-29T01:00:00Z")
-
-
-def text(*order: int, quote: str = '"') -> str:
-    urls = ",".join(f"https://{name(n)}:2379" for n in order)
-    return f"# mine\nFLANNEL_ETCD_ENDPOINTS={quote}{urls}{quote}\nFLANNEL_ETCD_PREFIX=/net\n# the end"
-
-
-def conf(content: str) -> FlanneldConf:
-    found = config.parse(content)
-    assert found is not None
-    return found
-
-
-def on(n: int, content: str, *, found: str = "", **more: object) -> HostFacts:
-    """Return a healthy member whose flanneld has this configuration."""
-    original = conf(found) if found else None
-    return with_clients(healthy(n), Flannel(conf(content), original, **more))  # type: ignore[arg-type]
 
 
 KNOWN = endpoints.host_addresses(inventory(), survey(*(on(n, text(0, 1, 2)) for n in range(3))))
@@ -94,17 +73,6 @@ def printed(content: str, *, found: str = "", leases: str = "", keys: str = "", 
         f"\n--- requorum: {one} ---\n{had}" for one, had in (("found", found), ("leases", leases), ("keys", keys))
     ]
     return "".join(parts)
-
-
-def keys(*leases: Lease, network: bool = True) -> str:
-    """Return etcd's response for the keys under Flannel's prefix."""
-    nodes: list[dict[str, object]] = [
-        {"key": f"/net/subnets/{one.subnet}", "value": json.dumps({"PublicIP": one.address}), "expiration": one.ends}
-        for one in leases
-    ]
-    below: list[dict[str, object]] = [{"key": "/net/subnets", "dir": True, "nodes": nodes}] if nodes else []
-    below += [{"key": "/net/config", "value": "{}"}] if network else []
-    return json.dumps({"action": "get", "node": {"key": "/net", "dir": True, "nodes": below}})
 
 
 def test_host_without_the_file_has_no_flannel() -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,19 +9,14 @@ import pytest
 
 from requorum.hosts.clients.kubernetes import manifest
 from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost
-from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 from requorum.hosts.clients.kubernetes.platform import KubernetesPlatform
 from requorum.hosts.diagnosis.client_hosts import ClientSurvey, client_differences
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import ClientHostFacts, with_clients
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
-from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.coverage import unreadable_hosts
-from requorum.run.change import Change
 from requorum.run.diagnosis import RepairWork
-from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     client,
@@ -34,50 +28,19 @@ from tests.unit.builders import (
     name,
     names,
     recovery_marker,
-    survey,
     unreachable,
     with_advisor,
 )
-from tests.unit.diagnosis.test_client_hosts import LOST, M0, M1, THREE, client_machine, run_on
+from tests.unit.diagnosis.masters_and_nodes import LOST, M0, M1, THREE, client_machine
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK, manifest_text
+from tests.unit.platforms.kubernetes.planned_steps import Plan, stacked, state
 
 PLATFORM = KubernetesPlatform(frozenset())
 ALL = (client(2), client(0), client(1))
 
 
-def state(*urls: str, original: tuple[str, ...] = (), **more: object) -> ControlPlaneHost:
-    config = manifest.parse(manifest_text(*urls))
-    assert config is not None
-    return ControlPlaneHost(config, manifest.parse(manifest_text(*original)), **more)  # type: ignore[arg-type]
-
-
-def stacked(facts: HostFacts, *, stopped: bool = False, **more: object) -> HostFacts:
-    one = state(LOOPBACK, **more)
-    return with_clients(facts, one.stopped(COMPONENTS) if stopped else one)
-
-
 def masters(one: ControlPlaneHost) -> ClientSurvey:
     return {host: with_clients(ClientHostFacts(host, client_machine(host)), one) for host in (M0, M1)}
-
-
-class Plan:
-    def __init__(
-        self,
-        folder: Path,
-        hosts: Iterable[HostFacts | UnreachableHost],
-        client_hosts: ClientSurvey | None = None,
-        lost: tuple[int, ...] = (),
-    ) -> None:
-        self.run: Run = run_on(folder, survey(*hosts), client_hosts or {}, lost=lost)
-        self.run.make_model()
-        self.plane, self.verdict = ControlPlane(self.run), self.run.current_diagnosis.verdict
-
-    def apply(self, changes: list[Change]) -> list[str]:
-        self.run.executor("step").apply(changes)
-        return [type(change).__name__ for change in changes]
-
-    def state(self, host: str) -> ControlPlaneHost:
-        return self.plane.now(ClientHost(self.run, host))
 
 
 def test_lost_stops_all_and_starts_the_survivor_first(tmp_path: Path) -> None:

@@ -10,23 +10,18 @@ import pytest
 from requorum import cli
 from requorum.common import invocation
 from requorum.common.request import Request
-from requorum.etcd.storage.timeline import Termination, read_timeline
-from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.etcd.storage.timeline import Termination
 from requorum.offline.salvage.bases import Base
 from requorum.offline.salvage.findings import offer
-from requorum.offline.salvage.reach import Reach
 from requorum.plugin.output.history import describe_history
-from tests.unit.etcd.request_writer import deletion, entries, grant, put, revoke
+from tests.unit.etcd.request_writer import deletion, grant, put, revoke
+from tests.unit.plugin.output.reaches import reach
 
 
 @pytest.fixture(autouse=True)
 def _typed() -> Iterator[None]:
     with invocation.remembering(Request(inventory="prod.yaml", typed=("requorum", "history"))):
         yield
-
-
-def reach(*data: bytes, is_current: bool = True) -> Reach:
-    return Reach(Base(), Stretch(), read_timeline(None, entries(*data)), is_current)
 
 
 @pytest.mark.parametrize("key", [b"requorum/probe", b"requorum/probe/etcd-0"])

@@ -24,7 +24,7 @@ from requorum.inventory.decisions import with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
 from tests.unit.builders import emptied, inventory, name, stopped, survey, unreachable
-from tests.unit.plugin.output.test_restore import EMPTIED, HEALTHY, restoring
+from tests.unit.plugin.output.restoring_run import EMPTIED, HEALTHY, restoring
 
 WHOLE = Replayed(base="a:/db", wal="a:/wal", last_index=12, member_ids=(1, 2))
 TORN = replace(WHOLE, losses=("Entries after 12 may be lost.",))

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from importlib.util import module_from_spec, spec_from_file_location
-from pathlib import Path
 
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
-
-RUNBOOK = Path(__file__).parents[4] / "runbook"
+from tests.unit.plugin.scheduling.runbook_files import RUNBOOK
 
 
 def steps() -> Iterator[tuple[str, Step]]:

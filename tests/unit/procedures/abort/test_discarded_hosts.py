@@ -28,9 +28,8 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.diagnosis.verdict.test_discarded_hosts import OTHER
-from tests.unit.engine.test_probe_roles import BARE
-from tests.unit.pods import pod_unit
+from tests.unit.diagnosis.verdict.other_history import OTHER
+from tests.unit.pods import BARE, pod_unit
 
 BEGUN = replace(recovery_marker(), members=member_lines(leaderless(0)))
 

@@ -3,46 +3,25 @@
 from __future__ import annotations
 
 import gzip
-import os
 import re
-import time
-from dataclasses import replace
-from datetime import datetime, timedelta, timezone
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import pytest
 
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
 from requorum.inventory import Backup as Settings
-from requorum.inventory import Inventory, load
+from requorum.inventory import load
 from requorum.offline.backups.catalog import Pruned, prune
-from requorum.offline.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
+from requorum.offline.backups.format import BackupError, list_backups, read_backup
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.run.backup.newest import inspect_newest_backup
 from tests.unit import builders
 from tests.unit.builders import emptied, healthy, survey
 from tests.unit.facts.samples import Sample
-from tests.unit.local_shell import LocalShell
-
-
-def saved(parent: Path, hours: float, cluster: str = "prod", hosts: str = "ab", **fields: object) -> Backup:
-    """Publish a backup that is `hours` old. By default, it continues the history of the earlier ones."""
-    part = parent / "new.part"
-    part.mkdir(parents=True)
-    for name in ("snapshot.db", *(f"{host}-config.tar.gz" for host in hosts)):
-        (part / name).write_text(name)
-    taken_at = datetime.now(timezone.utc).replace(microsecond=0) - timedelta(hours=hours)
-    files = {path.name: SavedFile.of(path) for path in part.iterdir()}
-    manifest = Manifest(cluster, "c1", taken_at, "a", "3.5.16", 100, 7, files, continues_since="20200101T000000Z")
-    return DirectoryStore(parent, cluster).publish(part, replace(manifest, **fields))
-
-
-def inventory(**settings: object) -> Inventory:
-    return replace(builders.inventory(), backup=Settings(**settings))
+from tests.unit.procedures.backup.stored_backups import FakeRemote, codes, inventory, saved, suggested, write
 
 
 def test_the_manifest_is_read_back(tmp_path: Path) -> None:
@@ -108,10 +87,6 @@ def test_keep_spares_an_operators_file(tmp_path: Path) -> None:
     assert prune(DirectoryStore(tmp_path, "prod"), saved(tmp_path, 0), 1).removed == []
 
 
-def codes(given: Inventory) -> list[str]:
-    return [problem.code for problem in inspect_newest_backup(given)[0]]
-
-
 def test_the_check_fails_only_if_backups_are_expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert (codes(inventory()), codes(inventory(max_age=60))) == ([], ["backup-missing"])
@@ -135,23 +110,6 @@ def test_the_inventory_keys(tmp_path: Path) -> None:
         "cluster: prod\netcd: {hosts: {a.example.com: {address: 192.0.2.1}}}\nbackup: {to: b, max_age: 26h}\n"
     )
     assert load(path).backup == Settings(to=tmp_path / "b", max_age=26 * 3600)
-
-
-class FakeRemote(LocalShell):
-    name = "etcd-0"
-
-
-def write(path: Path, content: bytes, hours: float) -> Path:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(content)
-    os.utime(path, (time.time() - hours * 3600 - 5,) * 2)
-    return path
-
-
-def suggested(tmp_path: Path, remote: FakeRemote, found: HostDiagnosis | None = None) -> HostDiagnosis:
-    given = inventory(directory=PurePosixPath(tmp_path / "host"), to=tmp_path / "to")
-    found = found or diagnose(given, survey(emptied(0), emptied(1), emptied(2)))
-    return suggest_snapshots(found, given, [remote], tmp_path / "runs")
 
 
 @pytest.mark.parametrize("offer", ["", "To restore x.db alone, run:\n  requorum recover --restore x.db"])

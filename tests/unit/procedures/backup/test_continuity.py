@@ -35,9 +35,9 @@ from requorum.run.backup import procedure
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.procedure import Outcome, take_backup
 from tests.unit.builders import healthy
-from tests.unit.procedures.backup.test_catalog import inventory, saved
-from tests.unit.procedures.quota.test_procedure import HEALTHY, Examine, codes
-from tests.unit.procedures.quota.test_procedure import examine as examine
+from tests.unit.procedures.backup.stored_backups import inventory, saved
+from tests.unit.procedures.quota.full_members import HEALTHY, Examine, codes
+from tests.unit.procedures.quota.full_members import examine as examine
 
 MEMBERS = frozenset({1, 2, 3})
 CLUSTER_ID = initial_cluster_id(MEMBERS)

@@ -11,13 +11,13 @@ import pytest
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore, RestoredMember
 from requorum.hosts.facts.marker import Marker
-from requorum.offline.backups import catalog as store
 from requorum.offline.backups.catalog import Pruned
 from requorum.offline.backups.format import Backup, list_backups
 from requorum.offline.backups.key_store import KeyValue
 from requorum.run.backup.lineage import find_bumps, find_predecessors, has_same_history
 from tests.unit.facts.samples import Sample
-from tests.unit.procedures.backup.test_catalog import saved
+from tests.unit.procedures.backup.pruning import prune
+from tests.unit.procedures.backup.stored_backups import saved
 
 
 def after_restore(parent: Path, sha256: str, hours: float = 1, host: str = "a", cluster_id: str = "") -> Backup:
@@ -31,10 +31,6 @@ def after_restore(parent: Path, sha256: str, hours: float = 1, host: str = "a", 
 
 def checksum(backup: Backup) -> str:
     return backup.manifest.files["snapshot.db"].sha256
-
-
-def prune(new: Backup, keep: int = 1) -> Pruned:
-    return store.prune(store.open_backups(new.directory.parent, "prod"), new, keep)
 
 
 def test_only_the_last_backup_before_each_restore_stays_and_nothing_warns(tmp_path: Path) -> None:

@@ -23,10 +23,7 @@ from requorum.hosts.facts.marker import Marker, line_of, parse
 from requorum.hosts.procedures.bump.rules import add_forced_bump
 from requorum.hosts.procedures.restore.preflight import _highest_revision
 from requorum.hosts.recovery.roles import Role
-from requorum.hosts.recovery.run import Run
-from requorum.inventory import Inventory
 from requorum.plugin.output import confirm
-from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from runbook.test_stale_members import resumed_survivor
 from tests.unit.builders import (
@@ -44,31 +41,16 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.assessment.test_kubeadm_nodes import bare, kubeadm
-from tests.unit.diagnosis.assessment.test_other_cluster import serving
+from tests.unit.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
+from tests.unit.diagnosis.assessment.two_clusters import serving
+from tests.unit.procedures.bump.bump_decisions import RECOVERY, STAGING, current, decided
 
-RECOVERY = recovery_marker().recovery
-STAGING = f"openshift-backup-restore-{RECOVERY}-bump"
 ALONE = members(0)
-
-
-def current(facts: HostFacts, **machine: Any) -> HostFacts:
-    """Return a host with etcd 3.5.16, whose WAL, if it has one, shows Kubernetes."""
-    found = replace(facts.machine, etcd_version="3.5.16", etcdctl_version="3.5.16", **machine)
-    return replace(facts, machine=found, data=facts.data and replace(facts.data, is_kubernetes=True))
 
 
 def restoring(facts: HostFacts) -> HostFacts:
     """Return a current host without a sandbox, so that a bump has to restore its database."""
     return current(facts, missing=("setpriv",))
-
-
-def decided(tmp_path: Path, given: Inventory, *hosts: HostFacts | UnreachableHost, **etcd: Any) -> Run:
-    given = replace(given, etcd=replace(given.etcd, **etcd))
-    run = Run("recovery", given, tmp_path, RECOVERY, "ada@desk", 1, (), survey(*hosts), recovery=RECOVERY)
-    run.diagnosis = diagnose(given, run.survey)
-    run.diagnosis = add_forced_bump(run)
-    return run
 
 
 @pytest.fixture(params=[current, restoring])

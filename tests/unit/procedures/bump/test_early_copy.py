@@ -16,7 +16,7 @@ from requorum.hosts.procedures.restore.changes import DiscardRestored
 from requorum.run.patroni.plan import PatroniPlan
 from tests.unit.builders import emptied, inventory, recovery_marker, stopped
 from tests.unit.local_shell import LocalShell
-from tests.unit.procedures.bump.test_bump import STAGING, current, decided
+from tests.unit.procedures.bump.bump_decisions import STAGING, current, decided
 
 USED = 100 << 20
 

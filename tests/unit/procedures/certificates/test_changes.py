@@ -10,11 +10,9 @@ import pytest
 from cryptography import x509
 
 from requorum.etcd.tls.pem import certificates_of
-from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
 from requorum.hosts.procedures.certificates.changes import (
-    InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,
     RestoreCertificates,
@@ -22,29 +20,14 @@ from requorum.hosts.procedures.certificates.changes import (
 )
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
-from tests.unit.ca_folder import JOINER, ME, NAMES, SIGNER, Place, make
+from tests.unit.ca_folder import JOINER, NAMES, SIGNER, Place, make
 from tests.unit.local_shell import stand_in
-
-KEY, CERT, CA_FILE = "/etc/etcd/peer.key", "/etc/etcd/peer.crt", "/etc/etcd/ca.crt"
-ASIDE = "/etc/etcd/replaced-by-requorum-r1"
+from tests.unit.procedures.certificates.installs import ASIDE, CA_FILE, CERT, KEY, install, prepare_signed
 
 
 @pytest.fixture
 def place(tmp_path: Path) -> Place:
     return make(tmp_path)
-
-
-def install() -> InstallCertificates:
-    files = (("peer.crt", CERT), ("peer.key", KEY), ("ca-0.crt", CA_FILE))
-    return InstallCertificates(JOINER, files, (("peer", f"{FOLDER}/ca-0.crt"),), ME, ASIDE)
-
-
-def prepare_signed(place: Place) -> None:
-    """Apply every change up to the installation."""
-    place.requested().do(place.shell)
-    (serial,) = place.serials
-    for name, text in (("peer.crt", place.read(f"{ca.ISSUED}/{serial}.pem")), ("ca-0.crt", place.read(ca.CERTIFICATE))):
-        WriteFile(JOINER, f"{FOLDER}/{name}", text, mode="0600").do(place.shell)
 
 
 def test_a_request_is_created_once_and_only_root_can_read_its_key(place: Place) -> None:

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import subprocess
 from dataclasses import replace
-from datetime import timedelta
 from pathlib import Path
 
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum.hosts.procedures.certificates import clients
 from tests.unit.builders import conf, healthy
-from tests.unit.made_certificates import CA, CONF, NOW, certificate, files
-
-LONG_AGO = NOW - timedelta(days=4000)
+from tests.unit.made_certificates import CA, CONF, certificate, files
+from tests.unit.procedures.certificates.dates import LONG_AGO
 
 
 def test_only_expired_clients_of_the_trusted_ca_are_named(tmp_path: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -14,27 +13,24 @@ from requorum.common.parsing.urls import host_of
 from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import OpenFile
-from requorum.hosts.facts.pki.ca import Ca, CaKey
+from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.certificates import rules as renewal
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.certificates.rules import needs_restart
-from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.procedures.registry import Procedures, repairable_faults
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.run.diagnosis import RepairWork
 from requorum.run.verdict import Verdict
 from runbook import test_wrong_certificates as steps
-from tests.unit import builders
 from tests.unit.builders import (
     conf,
     data,
     emptied,
     facts,
     healthy,
-    inventory,
     leaderless,
     machine,
     name,
@@ -42,24 +38,14 @@ from tests.unit.builders import (
     peer,
     recovery_marker,
     stopped,
-    survey,
     unit,
 )
-from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, files, public
-from tests.unit.test_runbook_host import without_action
+from tests.unit.idle_steps import without_action
+from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, files
+from tests.unit.procedures.certificates.tls_runs import KEY, codes, run_for, valid
+from tests.unit.procedures.certificates.tls_runs import use_tls as use_tls
 
-KEY = Ca(keys=(CaKey("/etc/etcd/ca-key.pem", public("ca")),))
 LONG_AGO = NOW - timedelta(days=4000)
-
-
-@pytest.fixture(autouse=True)
-def _use_tls(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(builders, "peer", lambda n: f"https://{host_of(peer(n))}:2380")
-    monkeypatch.setattr(builders, "client", lambda n: f"https://{host_of(peer(n))}:2379")
-
-
-def valid(n: int, issuer: str = "ca") -> bytes:
-    return certificate("leaf", issuer, [host_of(peer(n)), name(n), "*.db.example.com"])
 
 
 def expired(n: int) -> Certificates:
@@ -69,23 +55,8 @@ def expired(n: int) -> Certificates:
 ALL_EXPIRED = {n: expired(n) for n in range(3)}
 
 
-def run_for(*hosts: HostFacts, faulty: dict[int, Certificates], ca: Ca = KEY) -> Run:
-    run = Run("plan", inventory(len(hosts)), Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
-    with_tls = [
-        replace(one, conf=conf(n, **CONF), certificates=faulty.get(n, files(valid(n)))) for n, one in enumerate(hosts)
-    ]
-    run.survey = survey(replace(with_tls[0], ca=ca), *with_tls[1:])
-    run.adopt(give_verdict(run))
-    run.diagnosis = CertificateRepair(run).conclude(run.diagnosis)
-    return run
-
-
 def writing(n: int) -> HostFacts:
     return facts(n, data=replace(data(n), db=None, busy=True, error="the database cannot be read"))
-
-
-def codes(run: Run) -> set[str]:
-    return {problem.code for problem in run.current_diagnosis.problems}
 
 
 @pytest.mark.parametrize("third", [stopped, leaderless, writing])

@@ -10,40 +10,21 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.common import invocation
-from requorum.common.parsing.urls import host_of
 from requorum.common.request import Request
-from requorum.etcd.tls.certificates import Certificates
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.certificates import rules
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
-from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
-from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
 from runbook import test_expiring_certificates as steps
 from runbook.test_wrong_certificates import faulty_certificates
-from tests.unit.builders import healthy, member, names, peer, stopped
-from tests.unit.made_certificates import CA, NOW, certificate, files
-from tests.unit.procedures.certificates.test_procedure import KEY, _use_tls, codes, run_for  # noqa: F401
-from tests.unit.test_runbook_host import without_action
-
-
-def expiring(n: int, days: int = 10, trusted: bytes = CA, issuer: str = "ca") -> Certificates:
-    return files(certificate("leaf", issuer, [host_of(peer(n))], days=days + 1), trusted)
-
-
-ALL_EXPIRING = {n: expiring(n) for n in range(3)}
-
-
-def renewal(*hosts: HostFacts, certificates: dict[int, Certificates] = ALL_EXPIRING, ca: Ca = KEY) -> Run:
-    run = run_for(*(hosts or map(healthy, range(3))), faulty=certificates, ca=ca)
-    run = run.with_request(Request(renew_certificates=True))
-    run.adopt(give_verdict(run))
-    run.diagnosis = CertificateRepair(run).conclude(run.current_diagnosis)
-    return run
+from tests.unit.builders import healthy, member, names, stopped
+from tests.unit.idle_steps import without_action
+from tests.unit.made_certificates import NOW, certificate
+from tests.unit.procedures.certificates.renewals import ALL_EXPIRING, expiring, renewal
+from tests.unit.procedures.certificates.tls_runs import KEY, codes, run_for, use_tls  # noqa: F401
 
 
 def test_nothing_is_renewed_without_the_option() -> None:

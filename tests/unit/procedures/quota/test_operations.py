@@ -16,7 +16,7 @@ from requorum.run.change import ChangeFailedError
 from tests.unit.builders import healthy
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, stand_in
-from tests.unit.runtimes.test_kubeadm import as_pod
+from tests.unit.runtimes.kubeadm_hosts import as_pod
 
 IMPATIENT = MANIFEST.replace("failureThreshold: 8", "failureThreshold: 2\n      periodSeconds: 2")
 

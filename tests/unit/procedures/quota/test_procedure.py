@@ -2,68 +2,23 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal.records import ABORT_TOO_LATE, Mode
-from requorum.common.decisions import Decisions
-from requorum.common.request import Request
+from requorum.audit.journal.records import ABORT_TOO_LATE
 from requorum.etcd.storage.backend import Alarm
-from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.usage import Usage, estimate_usage
 from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.hosts.operations.marker import marker_for
-from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.quota import procedure as space
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.authentication import LoginCheck
-from requorum.remote import Remote
 from requorum.run.verdict import Verdict
 from runbook import test_full_quota as steps
-from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, names, process, stopped, survey
-
-GIB = 1 << 30
-Examine = Callable[..., Run]
-
-
-@pytest.fixture
-def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
-    monkeypatch.setattr("requorum.hosts.clients.patroni.fixture._read_clusters", lambda remote, facts: ())
-    monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
-    monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
-    monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
-    monkeypatch.setattr(space, "has_started_since_edit", lambda *_: False)
-
-    def examined(*hosts: HostFacts, live: int = 1000, quota: int = 0, compacted: int = 0, mode: Mode = "plan") -> Run:
-        def fake_usage(*_: object) -> Usage:
-            if not live:
-                raise DataError("the disk failed")
-            return estimate_usage([(b"/registry/events/default/a", live), (b"/a\x1b[2J\n/b", 5)])
-
-        monkeypatch.setattr(space, "measure_usage", fake_usage)
-        monkeypatch.setattr(space, "read_compact_revision", lambda *_: compacted)
-        run = Run(mode, inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
-        run.request = Request(Decisions(quota=quota))
-        inspection.examine(run)
-        return run
-
-    return examined
-
-
-def with_free(facts: HostFacts, free: int = 10 * GIB) -> HostFacts:
-    return replace(facts, machine=replace(facts.machine, data_free=free))
-
-
-def full(n: int, *, alarm: bool = True) -> HostFacts:
-    facts, errors = with_free(healthy(n)), ("memberID:1 alarm:NOSPACE ",) * alarm
-    assert facts.api.status is not None
-    api = replace(facts.api, status=replace(facts.api.status, errors=errors, db_bytes=2 * GIB))
-    return replace(facts, api=api, processes=(replace(process(), environ={"ETCD_DATA_DIR": facts.conf.data_dir}),))
+from tests.unit.builders import data, emptied, healthy, leaderless, names, process, stopped
+from tests.unit.procedures.quota.full_members import FULL, GIB, HEALTHY, Examine, codes, full, with_free, with_quota
+from tests.unit.procedures.quota.full_members import examine as examine
 
 
 def full_on_disk(n: int) -> HostFacts:
@@ -72,19 +27,10 @@ def full_on_disk(n: int) -> HostFacts:
     return with_free(leaderless(n, replace(found, db=replace(found.db, alarms=(Alarm(1, "NOSPACE"),), size=2 * GIB))))
 
 
-def with_quota(n: int, facts: HostFacts, quota: int) -> HostFacts:
-    return replace(facts, conf=conf(n, ETCD_QUOTA_BACKEND_BYTES=str(quota)))
-
-
 def marked(run: Run, *hosts: HostFacts) -> list[HostFacts]:
     return [replace(one, marker=marker_for(run.reached[one.name], run.marker)) for one in hosts]
 
 
-def codes(run: Run) -> list[str]:
-    return [problem.code for problem in (run.current_diagnosis.rollback or run.current_diagnosis).problems]
-
-
-FULL, HEALTHY = [full(n) for n in range(3)], [healthy(n) for n in range(3)]
 LOST = [full_on_disk(0), with_free(emptied(1)), with_free(emptied(2))]
 
 

@@ -15,31 +15,12 @@ from requorum.remote import RemoteError
 from tests.unit.builders import healthy_api, members, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
 from tests.unit.procedures.restore.fake_hosts import FakeHosts, FakeRemote
-
-ZEROS = bytes(4096)
-
-
-def puts(
-    first: int, last: int, term: int = 2, *, onto: Writer | None = None, commit: int = 999, key: bytes = b"k"
-) -> Writer:
-    """Write entries that each put a new key, so entry N makes revision N+1."""
-    writer = onto or Writer()
-    for index in range(first, last + 1):
-        writer.entry(index, term, b"\x22\x06\x0a\x04" + key + b"%03d" % index)
-        writer.state(term, min(index, commit))
-    return writer
+from tests.unit.procedures.restore.replay_hosts import ZEROS, hosts_with, puts
 
 
 def spoiled(writer: Writer, index: int) -> Writer:
     writer.content = writer.content.replace(b"k%03d" % index, b"????")
     return writer
-
-
-def hosts_with(root: Path, *writers: Writer) -> FakeHosts:
-    for n, writer in enumerate(writers):
-        (wal := root / f"m{n}/member/wal").mkdir(parents=True)
-        (wal / FIRST).write_bytes(writer.content + ZEROS)
-    return FakeHosts(root, len(writers))
 
 
 def spans(*segments: tuple[str, bytes]) -> tuple[list[tuple[int, int]], bool]:

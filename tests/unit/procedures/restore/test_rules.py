@@ -8,7 +8,7 @@ import pytest
 
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.etcd.restore import Restore, RestoredMember
+from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
@@ -18,7 +18,6 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker as markers
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
-from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.restore import STAGING_PREFIX, Stage
 from requorum.hosts.facts.state.v2_api import V2
 from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_restorable
@@ -37,34 +36,16 @@ from tests.unit.builders import (
     members,
     name,
     names,
-    node,
     peer,
     recovery_marker,
     stopped,
     survey,
     unreachable,
 )
+from tests.unit.procedures.restore.restores import ALL, CORRUPT, RECOVERY, SNAPSHOT, TWO, marker_of
 
-SNAPSHOT = Snapshot(
-    "/backup/a.db", 1 << 20, "a" * 64, 40, 30, consistent_index=80, member_ids=frozenset(map(node, THREE))
-)
 OTHER = replace(SNAPSHOT, label="/backup/b.db", sha256="b" * 64)
 ACCEPTING = inventory(accept_loss=True)
-RECOVERY = "20261201T000000Z"
-CORRUPT = replace(data(0), db=None, error="the database cannot be read")
-
-
-def restore_of(*hosts: int) -> Restore:
-    listed = tuple(RestoredMember(name(n), f"m{n}", (peer(n),)) for n in hosts)
-    absent = names(*(n for n in THREE if n not in hosts))
-    return Restore(SNAPSHOT.sha256, SNAPSHOT.label, listed, "token", revision=40, absent=absent)
-
-
-def marker_of(restore: Restore, recovery: str = RECOVERY) -> Marker:
-    return Marker(recovery, "prod", restore.hosts[0], "ada@desk", recovery, forces=False, restore=restore)
-
-
-ALL, TWO = restore_of(0, 1, 2), restore_of(0, 1)
 
 
 def verdict(

@@ -6,14 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from requorum.etcd.storage.backend import read_image
 from requorum.run.snapshots import search as find_snapshots
 from requorum.run.snapshots.found import FoundSnapshot, list_snapshots
-from tests.unit.procedures.backup.test_catalog import FakeRemote, suggested, write
-from tests.unit.procedures.restore.test_source import GOOD, PACKERS
-
-REVISION = read_image(GOOD).revision
-LATER = GOOD.replace(*(number.to_bytes(8, "big") + b"_" for number in (REVISION, REVISION + 9)))
+from tests.unit.procedures.backup.stored_backups import FakeRemote, suggested, write
+from tests.unit.procedures.restore.revisions import LATER, REVISION
+from tests.unit.procedures.restore.snapshot_files import GOOD, PACKERS
 
 
 @pytest.mark.parametrize("place", ["host", "to"])

@@ -15,8 +15,8 @@ from requorum.inventory.decisions import with_decisions
 from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.verdict.test_leaderless import after_start, running, with_survivor
-from tests.unit.diagnosis.verdict.test_restart import codes, diagnosed, with_machine
+from tests.unit.diagnosis.verdict.leaderless_members import after_start, running, with_survivor
+from tests.unit.diagnosis.verdict.stopped_members import codes, diagnosed, with_machine
 
 STARTS, UNTESTED = Trial(has_started=True), Trial(obstacle="too little disk space for a sandbox")
 KILLED = {"status": None, "signal": "KILL", "result": "oom-kill", "has_loaded": True}

@@ -1,0 +1,67 @@
+"""Lose the quorum while clients write, and recover it."""
+
+from __future__ import annotations
+
+import random
+import time
+from pathlib import Path
+
+from lab import Lab, writer
+from tests.rehearsal.client_load import LEASED, V2, Load
+from tests.rehearsal.power_loss import Pattern, lose, oracle, without_leader
+from tests.rehearsal.runbook_runs import SEED, assert_outcome, declared_lost, left_behind, run
+from tests.rehearsal.v2_clients import served
+
+
+def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path: Path) -> None:
+    with Load(lab, 6, rng) as load:
+        load.wait_for(rng.randrange(100, 300))
+        remaining = lose(lab, pattern, load)
+        gone_at = time.monotonic()
+        without_leader(lab, remaining)
+        oracles = {host.name: oracle(lab, host, tmp_path) for host in remaining}
+        lost = pattern.lost if pattern.how == "dead" else ()
+        done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
+        says = ["Any write that reached only the lost members is lost. How many there were is unknown."]
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+        load.wait_for(30)
+    survivor = str(done.summary["survivor"])
+    expected = oracles[survivor]
+    wanted = [host for host in lab.hosts if host.short not in lost]
+    lab.wait_healthy(wanted, within=30)
+    found = writer.read_all(lab, survivor)
+
+    acknowledged = [one for one in load.sent if one.revision is not None and not one.key.startswith(LEASED)]
+    before = [one for one in acknowledged if one.began < gone_at]
+    promised = [one for one in before if one.key in expected.keys]
+    after = [one for one in acknowledged if one.began >= gone_at]
+    only_lost = len(before) - len(promised)
+    print(
+        f"\nseed {SEED}, {lab.record.spec.release}: {pattern.description}; {len(before)} acknowledged until the loss, of which "
+        f"{only_lost} not in the WAL of {survivor}; {expected.tail} uncommitted WAL entries; {len(after)} acknowledged after it; "
+        f"{done.seconds:.0f} s"
+    )
+    assert after, "the recovered cluster accepts writes"
+    assert "is the v2 backup" not in done.flat, "the backup by etcdctl is usable"
+    v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
+    if lab.record.spec.v2:
+        assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
+        for host in wanted:
+            assert v2_writes.items() <= served(lab, host).items(), host
+    for one in [*promised, *after]:
+        if one.key.startswith(V2):
+            continue
+        stored = found.get(one.key.encode())
+        assert stored is not None, f"{one} is lost"
+        assert (stored.value.decode(), stored.mod_revision, stored.version) == (one.value, one.revision, 1), one
+
+    # Every key must match the prediction at its revision, so no entry was applied twice or unexpectedly.
+    client = lab.client(survivor)
+    at_revision = client.read_all(revision=expected.prediction.revision)
+    client.close()
+    assert {k: (v.create_revision, v.mod_revision, v.version) for k, v in at_revision.items()} == {
+        k: (v.created, v.changed, v.version) for k, v in expected.prediction.keys.items()
+    }
+    assert writer.differences(lab, wanted) == []
+    if not lost:
+        assert left_behind(lab) == []

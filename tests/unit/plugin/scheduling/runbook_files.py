@@ -1,0 +1,7 @@
+"""The shipped runbook, for tests that read its steps."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+RUNBOOK = Path(__file__).parents[4] / "runbook"

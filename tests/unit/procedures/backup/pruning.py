@@ -1,0 +1,11 @@
+"""Remove old backups as `--keep` does."""
+
+from __future__ import annotations
+
+from requorum.offline.backups import catalog as store
+from requorum.offline.backups.catalog import Pruned
+from requorum.offline.backups.format import Backup
+
+
+def prune(new: Backup, keep: int = 1) -> Pruned:
+    return store.prune(store.open_backups(new.directory.parent, "prod"), new, keep)

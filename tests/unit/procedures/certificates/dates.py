@@ -1,0 +1,9 @@
+"""The dates of expired certificates."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from tests.unit.made_certificates import NOW
+
+LONG_AGO = NOW - timedelta(days=4000)

@@ -1,0 +1,9 @@
+"""The revisions of the sample snapshots."""
+
+from __future__ import annotations
+
+from requorum.etcd.storage.backend import read_image
+from tests.unit.procedures.restore.snapshot_files import GOOD
+
+REVISION = read_image(GOOD).revision
+LATER = GOOD.replace(*(number.to_bytes(8, "big") + b"_" for number in (REVISION, REVISION + 9)))

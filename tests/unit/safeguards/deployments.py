@@ -1,0 +1,21 @@
+"""Every deployment, with its fake."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import get_args, get_type_hints
+
+from requorum.hosts.launchers.containers.pod_profile import PodProfile
+from requorum.hosts.launchers.runtimes.registry import RUNTIMES
+from requorum.plugin.deployments import IMPLEMENTATIONS
+from tests.unit.safeguards.fake_hosts import FakeHosts
+from tests.unit.safeguards.fake_k3s import FakeK3s
+from tests.unit.safeguards.fake_statefulset import FakeStatefulSet
+from tests.unit.safeguards.launchers import LAUNCHERS
+
+POD_PROFILES = get_args(get_type_hints(PodProfile)["name"])
+DEPLOYMENTS = sorted({*RUNTIMES, *POD_PROFILES, *IMPLEMENTATIONS} - {"hosts"})
+FAKES = {runtime: partial(FakeHosts, runtime) for runtime in LAUNCHERS} | {
+    "statefulset": FakeStatefulSet,
+    "k3s": FakeK3s,
+}

@@ -1,0 +1,12 @@
+"""Apply changes to the pods of a fake API server."""
+
+from __future__ import annotations
+
+from requorum.statefulset.access.session import MemberShell
+
+POLICY = "persistentVolumeClaimRetentionPolicy"
+
+
+def apply(session, *changes):
+    for change in changes:
+        change.do(MemberShell(session, change.host))
