@@ -4,7 +4,7 @@ Except for what `api.operations` and `plugin.state` call, nothing here takes eff
 A path of the first release issues one DeprecationWarning and adds the old names to today's modules and classes.
 That release reported findings as strings, so problems are converted.
 
-The tables map old names to today's dotted names. tests/unit/test_compat.py checks them against the released steps.
+The tables map old names to today's dotted names. tests/unit/compat/test_compat.py checks them against the released steps.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from requorum.common.imports import quick_imports
 from tests import tiers
 
 # Make a failed assertion in a shared helper show the values that differ.
-pytest.register_assert_rewrite("tests.plugin", "tests.rehearsal", "tests.tail", "tests.unit")
+pytest.register_assert_rewrite("tests.plugin", "tests.rehearsal", "tests.real_etcd", "tests.unit")
 
 # No run that a test starts may sign with the developer's own key or agent.
 os.environ["REQUORUM_SIGNING_KEY"] = "off"

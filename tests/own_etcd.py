@@ -26,11 +26,11 @@ TESTS = {
     "a data-only recovery": "rehearsal/test_data_only.py::test_lost_quorum_at_first_contact[docker-run]",
     "a StatefulSet's rebuild": "rehearsal/statefulset/test_recovery.py::test_a_replacement_and_a_rebuild",
     "a kubeadm recovery": "rehearsal/test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
-    "the data-only fence": "tail/test_data_fence.py",
-    "the guard of an emptied host": "tail/test_guard.py",
-    "the comparison with a copy by hashes": "tail/test_copy_comparison.py",
-    "the hashes after a bump": "tail/test_bump_hashes.py",
-    "a joiner's first WAL": "tail/test_learner_files.py",
+    "the data-only fence": "real_etcd/test_data_fence.py",
+    "the guard of an emptied host": "real_etcd/test_guard.py",
+    "the comparison with a copy by hashes": "real_etcd/test_copy_comparison.py",
+    "the hashes after a bump": "real_etcd/test_bump_hashes.py",
+    "a joiner's first WAL": "real_etcd/test_learner_files.py",
 }
 """The tests of each subject, relative to `tests/`."""
 

@@ -20,21 +20,15 @@ SAMPLED = ("requorum/hosts/diagnosis", "requorum/statefulset/rules")
 """The sample is drawn from the other modules in these directories."""
 
 JUDGES = (
-    "tests/unit/diagnosis",
-    "tests/unit/engine",
-    "tests/unit/facts",
-    "tests/unit/platforms",
+    "tests/unit/common",
+    "tests/unit/compat/test_released_observations.py",
+    "tests/unit/etcd/api",
+    "tests/unit/hosts",
+    "tests/unit/offline",
     "tests/unit/plugin/output",
-    "tests/unit/procedures",
-    "tests/unit/runtimes",
+    "tests/unit/run",
     "tests/unit/safeguards",
-    "tests/unit/salvage",
     "tests/unit/statefulset",
-    "tests/unit/test_advice_gate.py",
-    "tests/unit/test_consent.py",
-    "tests/unit/test_decisions.py",
-    "tests/unit/test_early_changes.py",
-    "tests/unit/test_released_observations.py",
 )
 """The quick tests in these places judge the mutants."""
 

@@ -15,7 +15,7 @@ SURVEY = """
 from requorum.hosts.recovery.host import Host
 from requorum.remote import Remote, Result
 from tests.unit import builders
-from tests.unit.platforms.kubernetes.planned_steps import stacked
+from tests.unit.hosts.clients.kubernetes.planned_steps import stacked
 
 
 def kubernetes_survey(run, **_):

@@ -1,0 +1,1 @@
+"""Tests against real etcd processes on loopback, without a lab."""

@@ -7,8 +7,8 @@ from pathlib import Path
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import read_image
 from requorum.hosts.procedures.bump import changes as bump
-from tests.tail.members import BUMP, FakeRemote
-from tests.tail.tail_cluster import Member
+from tests.real_etcd.members import BUMP, FakeRemote
+from tests.real_etcd.tail_cluster import Member
 
 
 class FakeHost(FakeRemote):

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from lab import binaries
-from tests.tail.etcd_versions import SUITES, EtcdUnavailableError, get
-from tests.tail.tail_cluster import Etcd
-from tests.tail.tail_results import Results
+from tests.real_etcd.etcd_versions import SUITES, EtcdUnavailableError, get
+from tests.real_etcd.tail_cluster import Etcd
+from tests.real_etcd.tail_results import Results
 
 SEED = os.environ.get("REQUORUM_SEED", "1")
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")

@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from tests.tail.tail_cluster import Member
+from tests.real_etcd.tail_cluster import Member
 from tests.unit.etcd.wal_writer import FIRST
 
 

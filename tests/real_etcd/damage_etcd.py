@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from lab import binaries
-from tests.tail import etcd_versions
-from tests.tail.rescue_member import EVERYTHING
-from tests.tail.tail_cluster import Client, Etcd, Member, until
+from tests.real_etcd import etcd_versions
+from tests.real_etcd.rescue_member import EVERYTHING
+from tests.real_etcd.tail_cluster import Client, Etcd, Member, until
 
 VERSIONS = ("3.2", "3.4", "3.5")
 PATIENCE = 60

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Any
 
 from requorum import cli
-from tests.tail.damage_etcd import PATIENCE, Keys, StartError, get_etcd, read_keys, running
-from tests.tail.rescue_member import restore
-from tests.tail.tail_cluster import BUSY, Member, b64
+from tests.real_etcd.damage_etcd import PATIENCE, Keys, StartError, get_etcd, read_keys, running
+from tests.real_etcd.rescue_member import restore
+from tests.real_etcd.tail_cluster import BUSY, Member, b64
 
 _MAIN = "import sys; from requorum.cli import main; sys.exit(main())"
 _COMMAND_SECONDS = 300

@@ -22,9 +22,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tests.tail.damage_etcd import VERSIONS, Keys
-from tests.tail.damage_pages import PAGE, Pages, read_page, replace_pages
-from tests.tail.damage_recording import PURGED, SEGMENTS, WHOLE, File, Moment, Recording
+from tests.real_etcd.damage_etcd import VERSIONS, Keys
+from tests.real_etcd.damage_pages import PAGE, Pages, read_page, replace_pages
+from tests.real_etcd.damage_recording import PURGED, SEGMENTS, WHOLE, File, Moment, Recording
 
 _SECTOR = 512
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from tests.tail.damage_etcd import PATIENCE, Keys, Record, get_etcd, read_keys, running
-from tests.tail.damage_pages import PAGE, Pages, read_page
-from tests.tail.rescue_member import Load
-from tests.tail.tail_cluster import Client, Member, b64, until
+from tests.real_etcd.damage_etcd import PATIENCE, Keys, Record, get_etcd, read_keys, running
+from tests.real_etcd.damage_pages import PAGE, Pages, read_page
+from tests.real_etcd.rescue_member import Load
+from tests.real_etcd.tail_cluster import Client, Member, b64, until
 
 WHOLE, PURGED, SEGMENTS = LAYOUTS = ("whole", "purged", "segments")
 """The WAL begins with the first entry, or its first segment is purged and one or two are left."""

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from lab import LabError, binaries, state
-from tests.tail.tail_cluster import Etcd
+from tests.real_etcd.tail_cluster import Etcd
 
 SUITES = ("bullseye", "bookworm", "trixie")
 

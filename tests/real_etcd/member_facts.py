@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.hosts.facts.host import HostFacts
-from tests.tail.tail_cluster import Member
+from tests.real_etcd.tail_cluster import Member
 from tests.unit.builders import conf, facts, machine
 
 

@@ -13,7 +13,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.procedures.restore.fixture import Findings, compare_members
 from requorum.offline.backups.snapshot_file import read_file
 from requorum.remote import Remote, Result
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64
 
 AWKWARD = (b"\0first", b"-dash", b"a line\n", b"k/0100\0nul", b"'quoted' $HOME %s", b"\xff\xfe")
 KEYS = {b"k/%04d" % n: b"value %d " % n * 20 for n in range(300)} | dict.fromkeys(AWKWARD, b"\0%\n") | {b"empty": b""}

@@ -22,11 +22,11 @@ from functools import cache
 from pathlib import Path
 
 from requorum.offline import salvage
+from tests.real_etcd.damage_etcd import VERSIONS, get_etcd
+from tests.real_etcd.damage_judge import Case, Judge, Outcome
+from tests.real_etcd.damage_kinds import KINDS, Image
+from tests.real_etcd.damage_recording import load_recording, record
 from tests.releases import check_out
-from tests.tail.damage_etcd import VERSIONS, get_etcd
-from tests.tail.damage_judge import Case, Judge, Outcome
-from tests.tail.damage_kinds import KINDS, Image
-from tests.tail.damage_recording import load_recording, record
 
 _IMAGES_PER_GENERATION = 250
 """After this many images, a new member of each version is recorded."""
@@ -132,7 +132,7 @@ def _absolute(text: str) -> Path:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.tail.random_damage", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.real_etcd.random_damage", description=__doc__)
     add = parser.add_argument
     add("--images", type=int, default=500, help="the number of images (default: 500)")
     add("--seed", default="1", help="the seed of the requests and the damage (default: 1)")

@@ -17,9 +17,9 @@ from requorum.offline.salvage.input_files import map_segment
 from requorum.offline.salvage.rescue.plan import plan_rescue
 from requorum.offline.salvage.rescue.result import Database, Rescue
 from tests.database_damage import KINDS
-from tests.tail import rescue_baseline
-from tests.tail.rescue_member import DATABASE, KnownMember, Served, generate, restore, single_member
-from tests.tail.tail_cluster import Etcd
+from tests.real_etcd import rescue_baseline
+from tests.real_etcd.rescue_member import DATABASE, KnownMember, Served, generate, restore, single_member
+from tests.real_etcd.tail_cluster import Etcd
 
 _NO_WRONG_KEY = ("no-meta", "lost-writes")
 _EVERY_KEY = (*_NO_WRONG_KEY, "no-root", "no-branch")
@@ -109,7 +109,7 @@ def _row(kind: str, trials: Sequence[Trial]) -> str:
 
 def main() -> int:
     """Return 1 if a rescue misses a target or makes a false claim."""
-    parser = argparse.ArgumentParser(prog="python -m tests.tail.rescue_accuracy", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.real_etcd.rescue_accuracy", description=__doc__)
     parser.add_argument("directory", type=Path, help="where the members are kept for later runs")
     parser.add_argument("--etcd", default="3.5.30", help="a directory with etcd and its tools")
     parser.add_argument("--seeds", type=int, default=20, help="how many members (default: 20)")

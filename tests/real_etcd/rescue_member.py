@@ -15,7 +15,7 @@ from typing import Any
 
 from requorum.etcd.storage.backend import read_image
 from tests.database_damage import damage
-from tests.tail.tail_cluster import Client, Cluster, Etcd, Member, b64, until
+from tests.real_etcd.tail_cluster import Client, Cluster, Etcd, Member, b64, until
 
 DATABASE = "member/snap/db"
 EVERYTHING = {"key": b64(b"\0"), "range_end": b64(b"\0")}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tail.tail_cluster import Member, until
+from tests.real_etcd.tail_cluster import Member, until
 
 
 def is_able_to_start(member: Member) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tail.tail_cluster import Member
+from tests.real_etcd.tail_cluster import Member
 
 
 def stop(member: Member) -> None:

@@ -22,7 +22,7 @@ from requorum.hosts.survey.member_data import compute_expected_state, predict_ke
 from requorum.remote import RemoteError
 from requorum.remote.watch import with_watch
 from requorum.run.change import ChangeFailedError
-from tests.tail.tail_cluster import Etcd
+from tests.real_etcd.tail_cluster import Etcd
 from tests.unit.builders import conf, facts
 from tests.unit.local_shell import StreamsByFetch
 

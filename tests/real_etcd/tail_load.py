@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from tests.tail.tail_cluster import BUSY, Client, Cluster, b64
+from tests.real_etcd.tail_cluster import BUSY, Client, Cluster, b64
 
 KEYS = [f"/registry/{kind}/{n}".encode() for kind in ("pods", "events", "leases") for n in range(12)]
 

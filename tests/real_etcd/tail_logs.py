@@ -7,8 +7,8 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
-from tests.tail.tail_load import Load
+from tests.real_etcd.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
+from tests.real_etcd.tail_load import Load
 
 LOADS = ("plain", "mixed", "members", "several segments", "received snapshot")
 

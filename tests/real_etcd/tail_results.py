@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from datetime import datetime, timezone
 from pathlib import Path
 
-from tests.tail.tail_host import NOTHING, PREDICTED, REFUSED, UNLIKE
-from tests.tail.tail_trials import Loss, Trial
+from tests.real_etcd.tail_host import NOTHING, PREDICTED, REFUSED, UNLIKE
+from tests.real_etcd.tail_trials import Loss, Trial
 
 PROJECT = Path(__file__).parents[2]
 CODE = ("requorum", "tests")

@@ -13,12 +13,12 @@ from pathlib import Path
 
 from requorum.etcd.storage.expected_state import parse_keys
 from requorum.etcd.storage.mvcc import Key
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
-from tests.tail.tail_host import REFUSED, Outcome, kept
-from tests.tail.tail_images import KINDS, image
-from tests.tail.tail_load import Load
-from tests.tail.tail_logs import logs
-from tests.tail.tail_oracle import keys_in_log
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.tail_host import REFUSED, Outcome, kept
+from tests.real_etcd.tail_images import KINDS, image
+from tests.real_etcd.tail_load import Load
+from tests.real_etcd.tail_logs import logs
+from tests.real_etcd.tail_oracle import keys_in_log
 
 POWER_LOSS = ("as killed", "cut after the last synced entry")
 """The images that a power loss can leave if every sync that etcd reported really happened."""

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tail.tail_cluster import Cluster, Member, b64, until
+from tests.real_etcd.tail_cluster import Cluster, Member, b64, until
 
 OLD = (b"/first", b"/second", b"/third")
 """Keys from before a restore, which no WAL covers."""

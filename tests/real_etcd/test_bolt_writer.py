@@ -12,8 +12,8 @@ from requorum.etcd.storage.bolt_pages import Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import page_at, scan
 from requorum.etcd.storage.errors import DataError
 from requorum.offline.salvage.rescue.bolt_writer import write_database
-from tests.tail.rescue_member import EVERYTHING, restore, single_member
-from tests.tail.tail_cluster import Etcd, b64
+from tests.real_etcd.rescue_member import EVERYTHING, restore, single_member
+from tests.real_etcd.tail_cluster import Etcd, b64
 
 
 def read_buckets(image: bytes) -> dict[bytes, list[tuple[bytes, bytes]]]:

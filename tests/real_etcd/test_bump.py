@@ -24,12 +24,12 @@ from requorum.inventory import EtcdAuth
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.run.change import ChangeFailedError
 from requorum.run.verdict import Verdict
-from tests.tail import tail_host
-from tests.tail.bumped_copies import FakeHost, copy_revision, stop_and_stage
-from tests.tail.member_facts import facts_of
-from tests.tail.members import BUMP, KEYS, ctl, everything, put
-from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.users import NOBODY, ROOT, Etcdctl
+from tests.real_etcd import tail_host
+from tests.real_etcd.bumped_copies import FakeHost, copy_revision, stop_and_stage
+from tests.real_etcd.member_facts import facts_of
+from tests.real_etcd.members import BUMP, KEYS, ctl, everything, put
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
+from tests.real_etcd.users import NOBODY, ROOT, Etcdctl
 from tests.unit.builders import inventory
 
 

@@ -16,10 +16,10 @@ from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.bump import changes as bump
 from requorum.hosts.survey.comparisons import hashes, survivor
 from requorum.offline.backups.key_store import SnapshotStore
-from tests.tail.bumped_copies import FakeHost, copy_revision, stop_and_stage
-from tests.tail.member_facts import facts_of
-from tests.tail.members import compare, ctl, matches, put, restored, save
-from tests.tail.tail_cluster import Cluster, Etcd, Member, until
+from tests.real_etcd.bumped_copies import FakeHost, copy_revision, stop_and_stage
+from tests.real_etcd.member_facts import facts_of
+from tests.real_etcd.members import compare, ctl, matches, put, restored, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
 from tests.unit.builders import inventory
 
 KEYS = {b"first": b"x", b"lease holder": b"x", b"last": b"the right value"}

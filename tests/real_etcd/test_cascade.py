@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from requorum import cli
-from tests.tail.copies import stop_and_copy
-from tests.tail.members import ctl, put, save
-from tests.tail.tail_cluster import Cluster, Etcd
+from tests.real_etcd.copies import stop_and_copy
+from tests.real_etcd.members import ctl, put, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd
 from tests.unit.plugin.output.cascades import OWNERS, deleted_definition
 
 

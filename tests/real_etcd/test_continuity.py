@@ -24,8 +24,8 @@ from requorum.offline.backups.landmarks import read_landmarks
 from requorum.offline.backups.last_writes import COUNT, read_last_writes
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.remote import Remote
-from tests.tail.members import BUMP, FakeRemote, ctl, filled, put, restored, save
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.members import BUMP, FakeRemote, ctl, filled, put, restored, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
 
 KEYS = {b"app/%d" % number: b"old" for number in range(6)}
 LACKS = [Result.LACKS] * 3

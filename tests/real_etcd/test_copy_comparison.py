@@ -17,9 +17,9 @@ from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.survey.comparisons import hashes as copy_comparison
 from requorum.hosts.survey.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.remote import Remote
-from tests.tail.member_facts import facts_of
-from tests.tail.members import BUMP, FakeRemote, ctl, filled, put, restored, save
-from tests.tail.tail_cluster import Etcd, Member
+from tests.real_etcd.member_facts import facts_of
+from tests.real_etcd.members import BUMP, FakeRemote, ctl, filled, put, restored, save
+from tests.real_etcd.tail_cluster import Etcd, Member
 
 BY_HASHKV, BY_CHECKSUM = "endpoint hashkv", "| cksum"
 

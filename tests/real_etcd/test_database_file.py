@@ -23,8 +23,8 @@ from requorum.offline.backups.database_file import inspect_database
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.backups.snapshot_file import SnapshotError, read_file
 from requorum.offline.salvage.rescue.bolt_writer import write_database
-from tests.tail.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
+from tests.real_etcd.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64
 
 PAGE = 4096
 

@@ -17,10 +17,10 @@ from requorum.hosts.operations.etcd import commit_record
 from requorum.hosts.procedures.bump.changes import Force, StageBump
 from requorum.hosts.procedures.bump.early_copy import BumpAlongside, EarlyCopy, UnusableCopyError, fields_of
 from requorum.run.change import ChangeFailedError
-from tests.tail import tail_host
-from tests.tail.bumped_copies import FakeHost
-from tests.tail.members import BUMP, everything, put
-from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
+from tests.real_etcd import tail_host
+from tests.real_etcd.bumped_copies import FakeHost
+from tests.real_etcd.members import BUMP, everything, put
+from tests.real_etcd.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 
 
 @dataclass

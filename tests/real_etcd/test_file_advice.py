@@ -15,8 +15,8 @@ from requorum.cli import main
 from requorum.etcd.storage.uncommitted import read_tail
 from requorum.offline.salvage.inputs import open_inputs
 from requorum.offline.salvage.inspection.member import inspect_input
-from tests.tail.members import ctl, put, save
-from tests.tail.tail_cluster import Cluster, Etcd, Member
+from tests.real_etcd.members import ctl, put, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member
 
 KEY = "/registry/secrets/shop/it's"
 VALUE = b"k8s:enc:aescbc:v1:key:\0\xff\n"

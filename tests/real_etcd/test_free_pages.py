@@ -18,8 +18,8 @@ from requorum.offline.salvage.inputs import open_inputs
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 from requorum.offline.salvage.local_etcd import find_etcd
 from tests.database_damage import damage
-from tests.tail.rescue_member import DATABASE, EVERYTHING, copy_when_committed, single_member
-from tests.tail.tail_cluster import Etcd, b64
+from tests.real_etcd.rescue_member import DATABASE, EVERYTHING, copy_when_committed, single_member
+from tests.real_etcd.tail_cluster import Etcd, b64
 
 
 @pytest.fixture(scope="module")

@@ -11,9 +11,9 @@ from requorum.etcd.storage.usage import estimate_usage
 from requorum.hosts.facts.state.key_pages import encode_bounds
 from requorum.hosts.procedures.quota.changes import Compact, Defragment
 from requorum.hosts.procedures.quota.facts import SIZES_COMMAND, parse_sizes
-from tests.tail.members import FakeRemote
-from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.writes import put
+from tests.real_etcd.members import FakeRemote
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
+from tests.real_etcd.writes import put
 
 SHAPES = {"/registry/pods/": (300, 2100), "/registry/events/": (1000, 300), "/big/": (2, 100_000), "\0": (1, 0)}
 """The number of keys and the size of their values, by prefix."""

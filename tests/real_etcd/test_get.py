@@ -25,8 +25,8 @@ from requorum import cli
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal_records import RecordingKeyspace
 from tests.encrypted_backups import compress, encrypt, new_key
-from tests.tail.members import AWKWARD, ctl, everything, put
-from tests.tail.tail_cluster import Cluster, Etcd, b64, until
+from tests.real_etcd.members import AWKWARD, ctl, everything, put
+from tests.real_etcd.tail_cluster import Cluster, Etcd, b64, until
 
 NAMES = [b"/app/%d/%d" % (n % 3, n) for n in range(30)] + [*AWKWARD, b"\xff\xff", b"--"]
 ALL = ("", "--prefix")

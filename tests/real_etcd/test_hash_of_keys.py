@@ -12,8 +12,8 @@ import pytest
 from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.hosts.facts.state import key_pages
 from requorum.hosts.facts.state.api import checksum_command, hash_command
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
-from tests.tail.writes import put
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.writes import put
 
 KEYS = 1500
 AWKWARD = ("a line\n", "'quoted' $HOME `x` \\", '{"key":"eA==","more":true', "é\t")

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.tail.tail_cluster import Etcd
-from tests.tail.tail_host import PREDICTED, UNLIKE
-from tests.tail.tail_logs import LOADS
-from tests.tail.tail_results import Results
-from tests.tail.tail_trials import Trial, trials
+from tests.real_etcd.tail_cluster import Etcd
+from tests.real_etcd.tail_host import PREDICTED, UNLIKE
+from tests.real_etcd.tail_logs import LOADS
+from tests.real_etcd.tail_results import Results
+from tests.real_etcd.tail_trials import Trial, trials
 
 RARE = ("members", "received snapshot")
 IMAGES = int(os.environ.get("REQUORUM_TAIL_IMAGES", "500"))

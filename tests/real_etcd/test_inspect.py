@@ -19,10 +19,10 @@ from requorum.etcd.storage.ancestry import is_produced_by
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.wal.log import LogReader
 from requorum.etcd.storage.wal.remains import read_remains
-from tests.tail.starts import is_able_to_start
-from tests.tail.stops import stop
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
-from tests.tail.tail_load import Writer
+from tests.real_etcd.starts import is_able_to_start
+from tests.real_etcd.stops import stop
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.tail_load import Writer
 
 Inspect = Callable[..., tuple[dict[str, Any], str]]
 KEYS, VALUE = 61, b"confidential" * 100

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from requorum.cli import main
-from tests.tail.stops import stop
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
-from tests.tail.writes import put
+from tests.real_etcd.stops import stop
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.writes import put
 
 QUOTA = 16_000_000
 """Free pages vary with the timing of etcd's commits. They must stay below a quarter of a database that has only live keys."""

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.tail_host import PREDICTED, kept
-from tests.tail.tail_images import image
-from tests.tail.tail_load import Load
-from tests.tail.tail_trials import forced
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
+from tests.real_etcd.tail_host import PREDICTED, kept
+from tests.real_etcd.tail_images import image
+from tests.real_etcd.tail_load import Load
+from tests.real_etcd.tail_trials import forced
 
 UP = """
 for file in /proc/sys/net/ipv6/conf/*/disable_ipv6; do echo 1 > $file; done  # IPv6 sends packets by itself

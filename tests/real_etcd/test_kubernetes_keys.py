@@ -9,9 +9,9 @@ import pytest
 
 from requorum.etcd.storage.control_plane import TAIL_BYTES
 from requorum.hosts.procedures.bump import facts as bump_facts
-from tests.tail.members import ctl, put, save
-from tests.tail.tail_cluster import Cluster, Etcd
-from tests.tail.tail_host import LocalHost, facts_of, read
+from tests.real_etcd.members import ctl, put, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd
+from tests.real_etcd.tail_host import LocalHost, facts_of, read
 
 POD = b"/registry/pods/default/web"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from requorum.etcd.config.start_log import parse_last_start
 from requorum.etcd.versions import capabilities
 from requorum.statefulset.facts.launch import read_logged
-from tests.tail.rescue_member import single_member
-from tests.tail.tail_cluster import until
+from tests.real_etcd.rescue_member import single_member
+from tests.real_etcd.tail_cluster import until
 
 
 def test_the_last_start_shows_the_settings(etcds, tmp_path_factory):

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.tail.tail_cluster import Etcd
-from tests.tail.tail_results import Results
-from tests.tail.tail_trials import Loss, lose
+from tests.real_etcd.tail_cluster import Etcd
+from tests.real_etcd.tail_results import Results
+from tests.real_etcd.tail_trials import Loss, lose
 
 LOSSES = int(os.environ.get("REQUORUM_TAIL_LOSSES", "50"))
 

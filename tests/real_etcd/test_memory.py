@@ -27,10 +27,10 @@ from dataclasses import replace
 from pathlib import Path
 from requorum.hosts.survey.member_data import read_data
 from requorum.etcd.storage.backend import read_image
-from tests.tail.tail_cluster import Etcd
-from tests.tail.tail_host import LocalHost
+from tests.real_etcd.tail_cluster import Etcd
+from tests.real_etcd.tail_host import LocalHost
 from tests.unit.builders import conf, facts
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 peak, done = 0, threading.Event()
 def look():
     global peak

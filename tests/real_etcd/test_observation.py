@@ -11,8 +11,8 @@ import pytest
 
 from requorum.etcd.versions import capabilities
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
-from tests.tail.tail_cluster import until
-from tests.unit.engine.survey.observing import as_flags, look
+from tests.real_etcd.tail_cluster import until
+from tests.unit.hosts.launchers.discovery.observing import as_flags, look
 
 
 @pytest.fixture

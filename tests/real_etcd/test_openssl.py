@@ -30,11 +30,11 @@ from requorum.run.change import ChangeFailedError
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 from tests.unit.cluster_pki import ROOT
+from tests.unit.hosts.procedures.certificates.installs import CERT, install, prepare_signed
+from tests.unit.hosts.procedures.certificates.kubeadm_node import Node
+from tests.unit.hosts.procedures.certificates.served_chains import check_presented_chain
+from tests.unit.hosts.procedures.certificates.shapes import SEPARATE, Member, check_content_is_kept
 from tests.unit.local_shell import LocalShell
-from tests.unit.procedures.certificates.installs import CERT, install, prepare_signed
-from tests.unit.procedures.certificates.kubeadm_node import Node
-from tests.unit.procedures.certificates.served_chains import check_presented_chain
-from tests.unit.procedures.certificates.shapes import SEPARATE, Member, check_content_is_kept
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the programs are kept with the lab's")
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.storage.requests import Put, read_request
-from tests.tail.tail_oracle import begins_with_first_entry, keys_in_log
+from tests.real_etcd.tail_oracle import begins_with_first_entry, keys_in_log
 from tests.unit.etcd.request_writer import a_put, request
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 LATE = rb"/late/\d+"
 

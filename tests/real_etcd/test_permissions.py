@@ -9,11 +9,11 @@ import pytest
 
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import parse_keys
-from tests.tail import tail_host
-from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.tail_host import PREDICTED, CommandResult, LocalHost, facts_of, kept, read
-from tests.tail.tail_images import commit_below
-from tests.tail.users import APP, NOBODY, ROOT, Etcdctl
+from tests.real_etcd import tail_host
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
+from tests.real_etcd.tail_host import PREDICTED, CommandResult, LocalHost, facts_of, kept, read
+from tests.real_etcd.tail_images import commit_below
+from tests.real_etcd.users import APP, NOBODY, ROOT, Etcdctl
 
 
 def write_with_refusals(ctl: Etcdctl) -> None:

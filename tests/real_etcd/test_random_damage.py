@@ -9,10 +9,10 @@ import sys
 
 import pytest
 
+from tests.real_etcd.damage_etcd import Record
+from tests.real_etcd.damage_judge import is_undetectable
+from tests.real_etcd.damage_kinds import KINDS
 from tests.releases import FOURTH, PROJECT
-from tests.tail.damage_etcd import Record
-from tests.tail.damage_judge import is_undetectable
-from tests.tail.damage_kinds import KINDS
 
 KEY = Record(b"/a", create_revision=2, mod_revision=3, version=2, lease=0, value=b"true value")
 
@@ -26,7 +26,7 @@ def judge(tmp_path_factory):
 
     def run(*options):
         folders = [f"--members={members}", f"--reports={tmp_path_factory.mktemp('damage')}"]
-        command = [sys.executable, "-m", "tests.tail.random_damage", *folders, *options]
+        command = [sys.executable, "-m", "tests.real_etcd.random_damage", *folders, *options]
         return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
 
     yield run

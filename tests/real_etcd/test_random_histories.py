@@ -25,9 +25,9 @@ from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.run.snapshots.found import describe_found
 from requorum.run.snapshots.search import search_control_node
-from tests.tail.damage_etcd import read_keys
-from tests.tail.members import ctl
-from tests.tail.tail_cluster import Etcd, Member, b64, until
+from tests.real_etcd.damage_etcd import read_keys
+from tests.real_etcd.members import ctl
+from tests.real_etcd.tail_cluster import Etcd, Member, b64, until
 
 ROUNDS = int(os.environ.get("REQUORUM_HISTORY_ROUNDS", "3"))
 

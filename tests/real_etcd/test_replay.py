@@ -31,10 +31,10 @@ from requorum.offline.backups.snapshot_file import SnapshotError, open_store, re
 from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.sandbox import RESULT
 from requorum.remote import Remote
-from tests.tail.members import BUMP, compare, ctl, matches, put, restored, save
-from tests.tail.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
-from tests.tail.tail_host import LocalHost, facts_of
-from tests.tail.tail_load import Writer
+from tests.real_etcd.members import BUMP, compare, ctl, matches, put, restored, save
+from tests.real_etcd.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
+from tests.real_etcd.tail_host import LocalHost, facts_of
+from tests.real_etcd.tail_load import Writer
 
 FAST = ("--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=40")
 SEEDS, SEEDS_IN_CI = 100, 3

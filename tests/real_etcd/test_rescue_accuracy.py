@@ -1,7 +1,7 @@
-"""A rescue meets its targets on a few small members. `python -m tests.tail.rescue_accuracy` measures many.
+"""A rescue meets its targets on a few small members. `python -m tests.real_etcd.rescue_accuracy` measures many.
 
 The members are recorded, because etcd's pages depend on timing and a seed cannot reproduce them.
-`python -m tests.tail.test_rescue_accuracy` records them again.
+`python -m tests.real_etcd.test_rescue_accuracy` records them again.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from tests.database_damage import KINDS
-from tests.tail.etcd_versions import SUITES, EtcdUnavailableError, get
-from tests.tail.rescue_accuracy import judge
-from tests.tail.rescue_member import KnownMember, generate
+from tests.real_etcd.etcd_versions import SUITES, EtcdUnavailableError, get
+from tests.real_etcd.rescue_accuracy import judge
+from tests.real_etcd.rescue_member import KnownMember, generate
 
 RECORDED = Path(__file__).with_name("recorded")
 

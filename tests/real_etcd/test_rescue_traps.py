@@ -22,8 +22,8 @@ from requorum.offline.salvage.rescue import outcome
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.offline.salvage.rescue.plan import plan_rescue
 from requorum.offline.salvage.rescue.result import Database, Rescue
-from tests.tail.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member
-from tests.tail.tail_cluster import Client, Etcd, Member, b64, until
+from tests.real_etcd.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member
+from tests.real_etcd.tail_cluster import Client, Etcd, Member, b64, until
 
 PAGE = 4096
 ANY_ROOT = b"meta"

@@ -25,7 +25,7 @@ from requorum.hosts.procedures.restore.changes import (
     StageRestore,
 )
 from requorum.run.change import Change, ChangeFailedError
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.unit.local_shell import LocalShell
 
 HOST, TOKEN = "etcd-0", "new-token"

@@ -19,12 +19,12 @@ from requorum.etcd.storage.timeline import read_timeline
 from requorum.offline.backups.snapshot_file import read_file
 from requorum.offline.salvage.rewind import LEASE_SECONDS, NOT_REWOUND
 from requorum.plugin.output.history import describe_history
-from tests.tail.copies import stop_and_copy
-from tests.tail.members import ctl, everything, put, restored, save
-from tests.tail.tail_cluster import Cluster, Etcd, b64
-from tests.tail.tail_load import Writer
+from tests.real_etcd.copies import stop_and_copy
+from tests.real_etcd.members import ctl, everything, put, restored, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd, b64
+from tests.real_etcd.tail_load import Writer
 from tests.unit.builders import DEAF
-from tests.unit.procedures.restore.fake_hosts import FakeHosts
+from tests.unit.hosts.procedures.restore.fake_hosts import FakeHosts
 
 ENDED = 7
 """The lease of the keys below /session/."""

@@ -28,7 +28,7 @@ from requorum.etcd.versions import release_of
 from requorum.offline.salvage.last_resort import list_uncertain
 from requorum.offline.salvage.rescue.result import UncertainKey
 from tests.database_damage import damage
-from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
+from tests.real_etcd.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 
 NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.

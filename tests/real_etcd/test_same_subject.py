@@ -15,7 +15,7 @@ from requorum.etcd.tls.certificates import PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.shell import IS_SIGNED
 from requorum.hosts.procedures.certificates.fixture import _handshake_script
-from tests.tail.issuing import NEW_KEY, issue
+from tests.real_etcd.issuing import NEW_KEY, issue
 from tests.unit.local_shell import LocalShell
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the programs are kept with the lab's")

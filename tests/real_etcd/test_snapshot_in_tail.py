@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.tail.tail_cluster import Cluster, Etcd, b64, until
-from tests.tail.tail_host import PREDICTED, kept
-from tests.tail.tail_images import commit_below
+from tests.real_etcd.tail_cluster import Cluster, Etcd, b64, until
+from tests.real_etcd.tail_host import PREDICTED, kept
+from tests.real_etcd.tail_images import commit_below
 
 ENTRIES = 30
 """etcd takes a snapshot after this many entries."""

@@ -15,8 +15,8 @@ from requorum.hosts.changes.sandbox_restore import NOT_RESTORED
 from requorum.hosts.facts.state import key_pages
 from requorum.hosts.procedures.restore.trial import trial_script
 from requorum.offline.backups.snapshot_file import read_file
-from tests.tail.members import BUMP, KEYS, compare, ctl, filled, matches, put, restored, save
-from tests.tail.tail_cluster import Cluster, Etcd
+from tests.real_etcd.members import BUMP, KEYS, compare, ctl, filled, matches, put, restored, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd
 
 
 @pytest.fixture(autouse=True)

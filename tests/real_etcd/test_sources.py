@@ -18,13 +18,13 @@ from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.plugin.output.history import describe_history
 from requorum.remote import LocalDiskFullError
 from requorum.run.snapshots import search
-from tests.tail.bumped_copies import stop_and_stage
-from tests.tail.copies import stop_and_copy
-from tests.tail.members import BUMP, ctl, everything, put, restored, save
-from tests.tail.tail_cluster import Cluster, Etcd, Member, until
-from tests.tail.tail_load import Writer
+from tests.real_etcd.bumped_copies import stop_and_stage
+from tests.real_etcd.copies import stop_and_copy
+from tests.real_etcd.members import BUMP, ctl, everything, put, restored, save
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
+from tests.real_etcd.tail_load import Writer
 from tests.unit.etcd.wal_writer import FIRST
-from tests.unit.procedures.restore.fake_hosts import FakeHosts, FakeRemote
+from tests.unit.hosts.procedures.restore.fake_hosts import FakeHosts, FakeRemote
 
 DB, WAL = "m0/member/snap/db", f"m0/member/wal/{FIRST}"
 MARKS = (b"early-mark", b"late-mark", b"last-mark")

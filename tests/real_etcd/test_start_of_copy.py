@@ -8,8 +8,8 @@ from dataclasses import replace
 from requorum.etcd.storage.data_dir import DataDir, Trial
 from requorum.hosts.procedures.start.trial import try_copies
 from requorum.hosts.survey.surveyor import Surveyor
-from tests.tail.tail_cluster import Cluster, Etcd, b64
-from tests.tail.tail_host import LocalHost, facts_of
+from tests.real_etcd.tail_cluster import Cluster, Etcd, b64
+from tests.real_etcd.tail_host import LocalHost, facts_of
 from tests.unit import builders
 
 

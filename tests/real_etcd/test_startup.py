@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.tail.starts import is_able_to_start
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
-from tests.tail.tail_host import LocalHost, facts_of, read
+from tests.real_etcd.starts import is_able_to_start
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64
+from tests.real_etcd.tail_host import LocalHost, facts_of, read
 
 _PURGE = "rm ${wals[0]}"
 _FLIP = "sed -i s/members/mimbers/"

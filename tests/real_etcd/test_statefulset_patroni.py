@@ -15,8 +15,8 @@ from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.local_etcd import find_etcd
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.snapshot import Ingredients
-from tests.tail.rescue_member import copy_when_committed, single_member
-from tests.tail.tail_cluster import Etcd, b64
+from tests.real_etcd.rescue_member import copy_when_committed, single_member
+from tests.real_etcd.tail_cluster import Etcd, b64
 
 KEYS = {b"/pg/members/a": b'{"conn_url":"","api_url":""}', b"/pg/leader": b"a", b"/pg/leader2": b"", b"/pg/sync": b"{}"}
 

@@ -17,9 +17,9 @@ from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.operations.etcd import commit_wal
 from requorum.hosts.survey import member_data as fetch
 from requorum.run.change import ChangeFailedError
-from tests.tail.tail_cluster import Cluster, Etcd, b64, until
-from tests.tail.tail_host import LocalHost, facts_of, read
-from tests.tail.tail_images import commit_below
+from tests.real_etcd.tail_cluster import Cluster, Etcd, b64, until
+from tests.real_etcd.tail_host import LocalHost, facts_of, read
+from tests.real_etcd.tail_images import commit_below
 
 ODD = (b"\0", b'-a "b"\t\\\n', b"\xff\0\xfe")
 LEASE = "77"

@@ -17,8 +17,8 @@ from requorum.offline.backups.key_store import SnapshotStore
 from requorum.remote import Remote, RemoteError
 from requorum.run.change import ChangeFailedError
 from requorum.run.undelete.changes import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
-from tests.tail.members import FakeRemote
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
+from tests.real_etcd.members import FakeRemote
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64
 
 ODD = [Pair(b"\0", b""), Pair(b"--help", b"-x"), Pair(b"a\") = '\n", b"\\"), Pair(b"\xff\xff", bytes(range(256)))]
 

@@ -14,9 +14,9 @@ from requorum.etcd.storage import v2_keys
 from requorum.hosts.facts.state.v2_api import V2
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.v2.operations import back_up_v2
-from tests.tail.tail_cluster import Cluster, Etcd, b64
-from tests.tail.tail_host import LocalHost, facts_of, read
-from tests.tail.tail_images import commit_below
+from tests.real_etcd.tail_cluster import Cluster, Etcd, b64
+from tests.real_etcd.tail_host import LocalHost, facts_of, read
+from tests.real_etcd.tail_images import commit_below
 from tests.unit.builders import conf
 
 V3_WRITES = 12

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from dataclasses import dataclass
 
-from tests.tail.tail_cluster import Member
+from tests.real_etcd.tail_cluster import Member
 
 ROOT, APP, NOBODY = "root:a pass:word", "app:other", ""
 

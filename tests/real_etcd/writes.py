@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tail.tail_cluster import Member, b64
+from tests.real_etcd.tail_cluster import Member, b64
 
 
 def put(member: Member, pairs: dict[str, str]) -> int:

@@ -15,8 +15,8 @@ from lab import Lab, LabError, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
 from lab.parallel import in_parallel
 from lab.spec import KUBERNETES_VERSIONS, Host
+from tests.real_etcd.tail_oracle import keys_in_log
 from tests.rehearsal.runbook_runs import assert_cluster_complete
-from tests.tail.tail_oracle import keys_in_log
 
 VERSION = os.environ.get("REQUORUM_KUBERNETES") or KUBERNETES_VERSIONS[-1]
 """The version of Kubernetes that is rehearsed."""

@@ -16,14 +16,14 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request
 from requorum.hosts.survey.member_data import predict_keys
+from tests.real_etcd.tail_cluster import Etcd
+from tests.real_etcd.tail_host import LocalHost, facts_of, read
+from tests.real_etcd.tail_images import KINDS, Newest
+from tests.real_etcd.tail_images import commit_below as commit_below
+from tests.real_etcd.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
 from tests.rehearsal.client_load import Load
 from tests.rehearsal.runbook_runs import Done
 from tests.stored_keys import keys_at
-from tests.tail.tail_cluster import Etcd
-from tests.tail.tail_host import LocalHost, facts_of, read
-from tests.tail.tail_images import KINDS, Newest
-from tests.tail.tail_images import commit_below as commit_below
-from tests.tail.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
 from tests.unit.etcd.wal_writer import read_entries
 
 LOCAL_ETCD = Etcd(Path("/usr/bin"))

@@ -15,12 +15,12 @@ import yaml
 from lab import Lab, images, layouts, machine
 from lab.statefulset import images as bitnami_images
 from requorum.hosts.launchers.facts.compose_members import GUIDE
+from tests.real_etcd import etcd_versions
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.consoles import Console
 from tests.rehearsal.hazards import put
 from tests.rehearsal.init_runs import requorum
 from tests.rehearsal.runbook_runs import PROJECT
-from tests.tail import etcd_versions
 
 HOST = "etcd-0"
 DIRECTORY = "/srv/shop"

@@ -10,11 +10,11 @@ import pytest
 from lab import Lab, binaries
 from lab.spec import RELEASES
 from requorum.etcd.versions import capabilities
+from tests.real_etcd.tail_cluster import Etcd
 from tests.rehearsal.conftest import OWN_ETCD
 from tests.rehearsal.loaded_recovery import recover_under_load
 from tests.rehearsal.power_loss import Pattern
 from tests.rehearsal.runbook_runs import chance
-from tests.tail.tail_cluster import Etcd
 
 TRIALS = 10
 Labs = Callable[..., Lab]

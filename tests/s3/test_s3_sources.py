@@ -8,7 +8,7 @@ import pytest
 
 from requorum.common.parsing.location import S3Url
 from requorum.offline.backups.stores.s3_client import S3Client
-from tests.unit.procedures.restore.snapshot_files import GOOD, PACKERS, TAKEN, accepted, backup, refused
+from tests.unit.run.snapshots.snapshot_files import GOOD, PACKERS, TAKEN, accepted, backup, refused
 
 
 def test_each_form_and_fault(s3_url: S3Url, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,8 +22,8 @@ from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.backups.stores.s3_client import S3Client
 from requorum.remote.control_lock import LockedError
 from requorum.run.snapshots.search import search_bucket
-from tests.unit.procedures.backup.backup_world import World, world
-from tests.unit.procedures.backup.stored_backups import codes, inventory
+from tests.unit.hosts.procedures.backup.backup_world import World, world
+from tests.unit.offline.backups.stored_backups import codes, inventory
 
 __all__ = ["world"]
 

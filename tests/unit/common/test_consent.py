@@ -14,7 +14,7 @@ from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import inventory, name
 
-PROJECT = Path(__file__).parents[2]
+PROJECT = Path(__file__).parents[3]
 HOST = name(1)
 FLAGS = {
     "--survivor": Decisions(survivor=HOST),

@@ -1,7 +1,7 @@
 """List the public interface of this checkout.
 
-To record a new release, run `python -m tests.unit.interface` in a clean checkout of its commit, and save the output as
-tests/unit/interfaces/COMMIT.json.
+To record a new release, run `python -m tests.unit.compat.interface` in a clean checkout of its commit, and save the output as
+tests/unit/compat/interfaces/COMMIT.json.
 When code moves, change this module. Never change a recorded file.
 """
 
@@ -44,7 +44,7 @@ def interface() -> dict[str, Any]:
         "lab commands": _arguments(lab.cli._parser(), "lab"),
         "exit codes": _exit_codes(),
         "inventory keys": _inventory_keys(),
-        # tests/unit/test_problem_codes.py holds this page equal to the codes in the source and the retired ones.
+        # tests/unit/project/test_problem_codes.py holds this page equal to the codes in the source and the retired ones.
         "problem codes": re.findall(
             r"^### ([a-z0-9-]+)$", (PROJECT / "docs/reference/problems.md").read_text("utf-8"), re.M
         ),

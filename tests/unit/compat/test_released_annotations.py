@@ -14,8 +14,8 @@ from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.facts.marker import LAST_RESTORE, PLAIN_RESTORE, describe_restore, parse_marker
 from requorum.statefulset.facts.objects import OWNER_LABEL, PURPOSE_LABEL
 from tests.releases import RELEASES, SEVENTH, SIXTH, check_out
+from tests.unit.compat.stored_values import assert_keeps
 from tests.unit.statefulset.builders import workload
-from tests.unit.stored_values import assert_keeps
 
 # The release runs this. No field has its default, so a field that is no longer read makes a difference.
 WRITER = """

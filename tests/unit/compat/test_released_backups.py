@@ -12,8 +12,8 @@ import pytest
 from requorum.offline.backups.format import parse_manifest
 from requorum.offline.backups.landmarks import read_landmarks
 from tests.releases import EIGHTH, RELEASES, check_out
-from tests.unit.facts.samples import Sample
-from tests.unit.stored_values import assert_keeps
+from tests.unit.compat.stored_values import assert_keeps
+from tests.unit.hosts.facts.samples import Sample
 
 # The release runs this, with the path of a snapshot.
 WRITER = """

@@ -12,7 +12,7 @@ import pytest
 
 from requorum.inventory import load
 from tests.releases import RELEASES, check_out
-from tests.unit.interface import APIS, accepts_old_calls, interface, parameters_of
+from tests.unit.compat.interface import APIS, accepts_old_calls, interface, parameters_of
 
 
 @pytest.fixture(params=RELEASES[1:])

@@ -14,7 +14,7 @@ from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.launchers.facts import observed
 from requorum.offline.scripts.notes import DELETION_NOTE
 from tests.releases import RELEASES, SEVENTH, check_out
-from tests.unit.stored_values import assert_keeps
+from tests.unit.compat.stored_values import assert_keeps
 
 # The release runs this. No field has its default, so a field that is no longer read makes a difference.
 WRITER = """

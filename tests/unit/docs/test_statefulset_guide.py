@@ -12,8 +12,8 @@ import yaml
 
 from lab.statefulset.namespace import RULES
 from requorum.statefulset.access.permissions import TO_READ_DATA, TO_RECOVER
-from tests.unit.facts.deployment.discoveries import error_on
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import error_on
 
 GUIDE = "docs/guides/statefulset.md"
 PAGE = (Path(__file__).parents[3] / GUIDE).read_text(encoding="utf-8")

@@ -16,7 +16,7 @@ from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
 from requorum.etcd.storage.bolt_reader import scan
 from requorum.etcd.storage.errors import DataError
 from tests.stored_keys import keys_at
-from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
+from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, Sample, unpack
 
 MEMBERS = ("m0", "m1", "m2")
 WIDE = RECORDED / "3.4.23-wide"

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.etcd.storage.bootstrap import EVERY, BootstrapDetector
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number, read_log
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 
 def text(tag: int, value: bytes) -> bytes:

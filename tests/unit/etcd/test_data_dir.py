@@ -13,7 +13,7 @@ from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.wal.conf_change import ConfChange, Kind
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from tests.unit.etcd.wal_writer import FIRST, Writer
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 ONE = DbMember(1, "one", ("http://one:2380",), ("http://one:2379",), False)
 TWO = DbMember(2, "two", ("http://two:2380",), (), True)

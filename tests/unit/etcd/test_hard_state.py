@@ -8,7 +8,7 @@ import pytest
 
 from requorum.etcd.storage.wal.segment import state_record
 from tests.unit.etcd.wal_writer import read_log
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -8,7 +8,7 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import digest, read_digests
 from tests.unit.etcd.request_writer import deletion, entries, put
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -1,4 +1,4 @@
-"""The model of how WAL entries change the keys. tests/tail compares it with real etcd."""
+"""The model of how WAL entries change the keys. tests/real_etcd compares it with real etcd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The model of etcd's permission checks. tests/tail/test_permissions.py compares it with real etcd."""
+"""The model of etcd's permission checks. tests/real_etcd/test_permissions.py compares it with real etcd."""
 
 from __future__ import annotations
 

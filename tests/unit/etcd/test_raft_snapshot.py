@@ -11,7 +11,7 @@ import pytest
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.raft_snapshot import ConfState, command, newest, read
 from tests.unit.etcd.wal_writer import snap_file
-from tests.unit.facts.samples import RECORDED, VERSIONS, unpack
+from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, unpack
 
 NAME = "0000000000000001-0000000000000003.snap"
 

@@ -1,4 +1,4 @@
-"""Comparing a sandbox etcd's changes with the model. tests/tail/test_trial.py does this with real etcd."""
+"""Comparing a sandbox etcd's changes with the model. tests/real_etcd/test_trial.py does this with real etcd."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from requorum.etcd.storage import replayed
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.replayed import PendingWrites, pending_writes
 from tests.unit.etcd.request_writer import compaction, deletion, entries, put, request, revoke
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 
 DB = replace(read_image(Sample("3.4.23").db("m0")), revision=10, consistent_index=0, alarms=())
 

@@ -1,4 +1,4 @@
-"""Revisions and deletions in a WAL. tests/tail compares the same model with real etcd."""
+"""Revisions and deletions in a WAL. tests/real_etcd compares the same model with real etcd."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Entry
 from tests.unit.etcd.request_writer import a_put, deletion, entries, framed, grant, put, request, txn, v2
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries, read_log
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 
 def test_description_of_uncommitted_entries() -> None:

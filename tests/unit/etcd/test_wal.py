@@ -13,7 +13,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Log
 from requorum.etcd.storage.wal.segment import crc32c
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number, read_log
-from tests.unit.facts.samples import SEGMENTS, VERSIONS, Sample, segments
+from tests.unit.hosts.facts.samples import SEGMENTS, VERSIONS, Sample, segments
 
 
 @cache

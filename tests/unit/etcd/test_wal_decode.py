@@ -15,7 +15,7 @@ from requorum.etcd.storage.wal import decode, segment
 from requorum.etcd.storage.wal import log as wal
 from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
 from tests.unit.etcd.wal_writer import FIRST, Writer, number, read_entries
-from tests.unit.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
 NUMBERS = (
     0,

@@ -34,7 +34,7 @@ from requorum.run.change import ChangeFailedError
 from requorum.run.executor import RunCommand
 from tests.planted import leaks
 from tests.unit.builders import parse_conf, parse_sourced
-from tests.unit.facts.fake_systemd_host import printed_files
+from tests.unit.hosts.facts.fake_systemd_host import printed_files
 
 ONE, TWO = "a=https://192.0.2.1:2380", "b=https://192.0.2.2:2380"
 Plant = Callable[[str], str]

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-PROJECT = Path(__file__).parents[2]
+PROJECT = Path(__file__).parents[3]
 CORE = ("common", "etcd", "inventory", "audit", "remote", "offline", "run", "plugin")
 PURE = (
     "common/parsing",

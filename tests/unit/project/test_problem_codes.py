@@ -11,7 +11,7 @@ import pytest
 from requorum.cli.explain import PAGE, read_explanations, split_kinds
 from tests.unit.docs.sources import SOURCE
 
-TESTS = Path(__file__).parents[1]
+TESTS = Path(__file__).parents[2]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
 COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
 COMMANDS |= {"invocation.plain", "self.advise_finishing", "self._provider.advice.keeping"}

@@ -22,7 +22,7 @@ from requorum.k3s import api as k3s_api
 from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
 from requorum.statefulset import api as statefulset_api
 
-PROJECT = Path(__file__).parents[2]
+PROJECT = Path(__file__).parents[3]
 
 PLAIN_RECOVERY = """
 import runpy, sys

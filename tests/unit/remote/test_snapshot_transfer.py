@@ -15,7 +15,7 @@ from requorum.hosts.procedures.restore.trial import Upload
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import CommandEnded, Remote
 from requorum.run.snapshots.source import SnapshotSource
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 
 CONTENT = random.Random(1).randbytes(5_000_001)
 

@@ -27,9 +27,9 @@ from runbook import (
     test_stopped_members,
 )
 from tests.unit.builders import conf, emptied, leaderless, name, names
+from tests.unit.hosts.clients.ansible import ansible_machine as ansible
+from tests.unit.hosts.clients.kubernetes.planned_steps import Plan, stacked
 from tests.unit.local_shell import LocalShell
-from tests.unit.platforms.ansible import ansible_machine as ansible
-from tests.unit.platforms.kubernetes.planned_steps import Plan, stacked
 
 RUNBOOK = Path(test_abort.__file__).parent
 

@@ -26,8 +26,8 @@ from requorum.run.roles import CONTROL_NODE
 from requorum.run.unknown import MissingFactError
 from runbook import test_2_backup, test_5_rejoin, test_stale_members
 from tests.unit.builders import conf, emptied, inventory, leaderless, survey
-from tests.unit.idle_steps import without_action
 from tests.unit.local_shell import LocalShell
+from tests.unit.runbook.idle_steps import without_action
 
 MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
 STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]

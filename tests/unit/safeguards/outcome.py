@@ -30,7 +30,7 @@ from requorum.plugin.steps.step import StepContext, StepSkippedError, set_curren
 from requorum.remote import RemoteError
 from requorum.run.base_run import BaseRun
 from requorum.run.verdict import Verdict
-from tests.unit.procedures.backup.stored_backups import saved
+from tests.unit.offline.backups.stored_backups import saved
 from tests.unit.safeguards.situation import Situation
 
 PROJECT = Path(__file__).parents[3]

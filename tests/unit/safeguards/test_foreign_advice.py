@@ -10,9 +10,9 @@ from requorum.common.problems import ETCD_GUIDE
 from requorum.hosts.launchers.facts import foreign
 from requorum.hosts.launchers.facts.offline import advise_talos
 from requorum.statefulset.rules.traps import check_owner
-from tests.unit.facts.deployment.discoveries import error_on
-from tests.unit.facts.deployment.foreign_hosts import add_container, service
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import error_on
+from tests.unit.hosts.launchers.facts.foreign_hosts import add_container, service
 from tests.unit.statefulset.builders import workload
 
 OWNER = {"controller": True, "kind": "EtcdCluster", "name": "kv"}

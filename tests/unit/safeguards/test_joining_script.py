@@ -1,6 +1,6 @@
 """Hazard: a script that starts etcd adds a voter by itself, which stops a serving cluster.
 
-tests/tail/test_guard.py shows with real etcd that the barrier holds.
+tests/real_etcd/test_guard.py shows with real etcd that the barrier holds.
 """
 
 from __future__ import annotations

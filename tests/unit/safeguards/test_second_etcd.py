@@ -1,6 +1,6 @@
 """Hazard: another application runs an etcd on the same hosts, with its own unit, ports and data directory.
 
-It must never be adopted, signalled or waited for. tests/tail/test_guard.py shows that for the guard, with real etcd.
+It must never be adopted, signalled or waited for. tests/real_etcd/test_guard.py shows that for the guard, with real etcd.
 """
 
 from __future__ import annotations

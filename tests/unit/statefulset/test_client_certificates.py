@@ -7,8 +7,8 @@ from pathlib import Path
 from requorum.inventory import EtcdAuth
 from requorum.statefulset.access.client_certificates import list_expired_clients
 from requorum.statefulset.access.shell import PodShell
+from tests.unit.hosts.procedures.certificates.dates import LONG_AGO
 from tests.unit.made_certificates import certificate
-from tests.unit.procedures.certificates.dates import LONG_AGO
 from tests.unit.statefulset.builders import serving
 from tests.unit.statefulset.tls_pods import surveyed_certificates, with_tls
 

@@ -15,7 +15,7 @@ from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.statefulset.data.learner_files import is_misadvertised, write_learner_files
 from requorum.statefulset.facts.observations import PodObservation, Source
 from requorum.statefulset.facts.settings import parse_settings
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.statefulset.builders import PLAIN, workload
 
 VOTER = Member(0xA, "etcd-0", ("http://etcd-0.peers:2380",), (), is_learner=False)

@@ -1,4 +1,4 @@
-"""What etcd and its container show comes before the template. tests/tail/test_logged_settings.py reads real logs."""
+"""What etcd and its container show comes before the template. tests/real_etcd/test_logged_settings.py reads real logs."""
 
 from __future__ import annotations
 

@@ -27,8 +27,8 @@ from requorum.statefulset.facts.lineage import LINEAGE, Lineage
 from requorum.statefulset.facts.marker import MARKER, parse_marker
 from requorum.statefulset.rules.pod_files import check_certificates
 from requorum.statefulset.rules.work import Forecast
-from tests.unit.procedures.backup.pruning import prune
-from tests.unit.procedures.backup.stored_backups import saved
+from tests.unit.offline.backups.stored_backups import saved
+from tests.unit.run.backup.pruning import prune
 from tests.unit.statefulset.builders import (
     ARGUMENTS,
     EMPTY,

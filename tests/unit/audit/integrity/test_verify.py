@@ -26,7 +26,7 @@ from requorum.offline.backups.format import Manifest, SavedFile
 from requorum.offline.backups.snapshot_file import read_saved_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 
 Command = Callable[..., tuple[int, str]]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.inventory import Inventory
-from tests.unit.init.conftest import Done, Init, write
+from tests.unit.cli.init.conftest import Done, Init, write
 
 VAULTED = "!vault |\n  $ANSIBLE_VAULT;1.1;AES256\n  CANARY\n"
 

@@ -13,8 +13,8 @@ import yaml
 from requorum.cli.init.ansible import login
 from requorum.cli.init.ansible.source import Resolver, read_source
 from tests.ansible_core import Ansible
-from tests.unit.init.ansible_samples import CLUSTER, INI, OPENSHIFT, VAULTED, convert, logins
-from tests.unit.init.conftest import Init, write
+from tests.unit.cli.init.ansible_samples import CLUSTER, INI, OPENSHIFT, VAULTED, convert, logins
+from tests.unit.cli.init.conftest import Init, write
 from tests.unit.remote.loopback_sshd import keygen
 
 YAML = """\

@@ -21,7 +21,7 @@ from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.remote import UnreachableError
 from requorum.run.unknown import UnreachableHost
 from tests.unit import builders as b
-from tests.unit.init.conftest import Init
+from tests.unit.cli.init.conftest import Init
 
 PEERS = ["10.0.0.10", "10.0.0.11", "10.0.0.12"]
 

@@ -12,7 +12,7 @@ from requorum.cli.init.command import Request, default_cluster
 from requorum.inventory import load
 from requorum.inventory import new_file as output
 from requorum.inventory.init_errors import InitError
-from tests.unit.init.conftest import Init, write
+from tests.unit.cli.init.conftest import Init, write
 from tests.unit.remote.loopback_sshd import keygen
 
 

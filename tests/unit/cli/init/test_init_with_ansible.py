@@ -10,8 +10,8 @@ import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
 
 from requorum.cli.init.ansible import source as ansible_source
-from tests.unit.init.ansible_samples import INI, OPENSHIFT, VAULTED, convert, logins
-from tests.unit.init.conftest import Init, write
+from tests.unit.cli.init.ansible_samples import INI, OPENSHIFT, VAULTED, convert, logins
+from tests.unit.cli.init.conftest import Init, write
 
 
 @pytest.fixture(autouse=True)

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from requorum.common.parsing.env_file import Dialect, EnvFileError, assignments, edit, variables
-from tests.unit.parsing import real_systemd
+from tests.unit.common.parsing import real_systemd
 
 SYSTEMD, DOCKER, SHELL = Dialect.SYSTEMD, Dialect.DOCKER, Dialect.SHELL
 NAMES = ("KA", "KB", "KC")

@@ -15,7 +15,7 @@ from requorum.etcd.config.command import Files
 from requorum.etcd.config.systemd import Service
 from requorum.etcd.config.traced import plain
 from requorum.etcd.config.unit import UnitSource
-from tests.unit.parsing import real_systemd
+from tests.unit.common.parsing import real_systemd
 
 HEAD = "[Unit]\nDefaultDependencies=no\nSuccessAction=exit\n[Service]\nType=oneshot\nRemainAfterExit=yes\n"
 PIECES = [

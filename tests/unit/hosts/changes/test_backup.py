@@ -19,9 +19,9 @@ from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.recovery.backups.member_copies import has_database, has_wal
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
-from tests.unit.changes.backup_shells import HOST, SAVES, SUMS, Garbled, Truncating, is_intact, writing
-from tests.unit.changes.backup_shells import shell as shell
-from tests.unit.changes.backup_shells import source as source
+from tests.unit.hosts.changes.backup_shells import HOST, SAVES, SUMS, Garbled, Truncating, is_intact, writing
+from tests.unit.hosts.changes.backup_shells import shell as shell
+from tests.unit.hosts.changes.backup_shells import source as source
 from tests.unit.local_shell import LocalShell, stand_in
 
 

@@ -11,7 +11,7 @@ import pytest
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.run.change import ChangeFailedError
-from tests.unit.changes.backup_shells import HOST, SUMS, is_intact, shell, source
+from tests.unit.hosts.changes.backup_shells import HOST, SUMS, is_intact, shell, source
 from tests.unit.local_shell import LocalShell, stand_in
 
 __all__ = ["shell", "source"]  # fixtures

@@ -15,7 +15,7 @@ from requorum.hosts.changes import fetch
 from requorum.hosts.changes.backup import STATUS, CopyTree, SaveSnapshot, snapshot_status
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.run.change import ChangeFailedError
-from tests.unit.changes.backup_shells import HOST, SAVES, Garbled, Truncating, is_intact, shell, source, writing
+from tests.unit.hosts.changes.backup_shells import HOST, SAVES, Garbled, Truncating, is_intact, shell, source, writing
 from tests.unit.local_shell import LocalShell, stand_in
 
 __all__ = ["shell", "source"]  # fixtures

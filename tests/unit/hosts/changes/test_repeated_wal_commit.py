@@ -19,8 +19,8 @@ from requorum.run.change import Change, ChangeFailedError
 from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, recovery_marker, unit
 from tests.unit.etcd.wal_writer import FIRST
+from tests.unit.hosts.operations.wal_disk import SIZE, Disk, disk, log, record_of, shell
 from tests.unit.local_shell import LocalShell, in_data_dir
-from tests.unit.operations.wal_disk import SIZE, Disk, disk, log, record_of, shell
 
 __all__ = ["disk", "shell"]  # fixtures
 

@@ -1,4 +1,4 @@
-"""The sandbox's mounts, tested with a fake etcd. tests/tail runs real ones."""
+"""The sandbox's mounts, tested with a fake etcd. tests/real_etcd runs real ones."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.run.verdict import Verdict
 from tests.unit.builders import inventory, name, names
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 
 def decided(hosts: Survey, flags: Decisions, given: Inventory | None = None) -> HostDiagnosis:

@@ -19,8 +19,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.inventory import HostGroup, Inventory, PlainHost, Ssh
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import emptied, healthy, inventory, leaderless, recovery_marker, survey
-from tests.unit.platforms.flannel.flannel_hosts import text as endpoints
-from tests.unit.platforms.openshift.master_configs import config
+from tests.unit.hosts.clients.flannel.flannel_hosts import text as endpoints
+from tests.unit.hosts.clients.openshift.master_configs import config
 
 M0, M1, NODE = "master-0.example.com", "master-1.example.com", "node-0.example.com"
 NUMBERS = {M0: 20, M1: 21, NODE: 30}

@@ -48,10 +48,10 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.moved_members import inventory, located, new, old, settings, stayed, verdict
-from tests.unit.diagnosis.preflight.certified_hosts import SIGNS
 from tests.unit.etcd import units
+from tests.unit.hosts.diagnosis.messages import with_starts
+from tests.unit.hosts.diagnosis.moved_members import inventory, located, new, old, settings, stayed, verdict
+from tests.unit.hosts.diagnosis.preflight.certified_hosts import SIGNS
 from tests.unit.made_certificates import CONF, certificate, files
 
 

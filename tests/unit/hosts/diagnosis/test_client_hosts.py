@@ -53,7 +53,9 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.masters_and_nodes import (
+from tests.unit.hosts.clients.flannel.flannel_hosts import MINE, keys
+from tests.unit.hosts.clients.openshift.master_configs import URLS, config
+from tests.unit.hosts.diagnosis.masters_and_nodes import (
     LOST,
     M0,
     M1,
@@ -70,8 +72,6 @@ from tests.unit.diagnosis.masters_and_nodes import (
     run_on,
     seen,
 )
-from tests.unit.platforms.flannel.flannel_hosts import MINE, keys
-from tests.unit.platforms.openshift.master_configs import URLS, config
 
 KNOWN = host_addresses(apart(), THREE)
 

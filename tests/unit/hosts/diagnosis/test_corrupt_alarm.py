@@ -12,8 +12,8 @@ from requorum.common.decisions import Decisions
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import name
-from tests.unit.diagnosis.generated import adapter
-from tests.unit.diagnosis.generated.fakes import FakeHosts
+from tests.unit.hosts.diagnosis.generated import adapter
+from tests.unit.hosts.diagnosis.generated.fakes import FakeHosts
 
 recover = adapter.recover.__wrapped__  # The cache does not know what these tests replace.
 

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems, fence_advice
 from tests.unit.builders import STOPPED, emptied, process, unit
-from tests.unit.diagnosis.hazards.deleted_files import gone
+from tests.unit.hosts.diagnosis.hazards.deleted_files import gone
 
 
 @pytest.mark.parametrize(("state", "can_vote"), [(STOPPED, False), ("activating/auto-restart", True)])

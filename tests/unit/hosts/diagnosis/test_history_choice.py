@@ -31,8 +31,8 @@ from tests.unit.builders import (
     stopped,
     unit,
 )
-from tests.unit.diagnosis.choices import keeping
-from tests.unit.diagnosis.rivals import (
+from tests.unit.hosts.diagnosis.choices import keeping
+from tests.unit.hosts.diagnosis.rivals import (
     OTHER,
     THIRD,
     alarmed,

@@ -12,8 +12,8 @@ from requorum.hosts.diagnosis.assessment.histories import History
 from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
 from requorum.hosts.diagnosis.assessment.selection import Selection, compare_histories, select_history
 from tests.unit.builders import data, name, names, node, process, stopped, unit
-from tests.unit.diagnosis.choices import keeping
-from tests.unit.diagnosis.rivals import (
+from tests.unit.hosts.diagnosis.choices import keeping
+from tests.unit.hosts.diagnosis.rivals import (
     OTHER,
     THIRD,
     at_rest,

@@ -37,7 +37,7 @@ from tests.unit.builders import (
     unreachable,
     with_advisor,
 )
-from tests.unit.diagnosis.messages import advice, codes, commands, with_starts
+from tests.unit.hosts.diagnosis.messages import advice, codes, commands, with_starts
 
 FIVE_LISTED = members(*FIVE)
 

@@ -44,8 +44,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import assert_choice
-from tests.unit.diagnosis.messages import codes, with_starts
+from tests.unit.hosts.diagnosis.choices import assert_choice
+from tests.unit.hosts.diagnosis.messages import codes, with_starts
 
 GONE = (node(1), node(2))
 ALONE = members(0)

@@ -17,10 +17,10 @@ from requorum.hosts.diagnosis.manual_edits import describe_edit, unchanged_setti
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher
 from tests.unit.builders import emptied, healthy, leaderless, members, name, names, peer, process, stopped
-from tests.unit.diagnosis import moved_members as addresses
-from tests.unit.diagnosis.observed_members import DOCKER, observed
-from tests.unit.procedures.quota import full_members as quota
-from tests.unit.procedures.quota.full_members import GIB, Examine, codes
+from tests.unit.hosts.diagnosis import moved_members as addresses
+from tests.unit.hosts.diagnosis.observed_members import DOCKER, observed
+from tests.unit.hosts.procedures.quota import full_members as quota
+from tests.unit.hosts.procedures.quota.full_members import GIB, Examine, codes
 
 examine = quota.examine
 

@@ -35,7 +35,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.verdict.leaderless_members import running
+from tests.unit.hosts.diagnosis.verdict.leaderless_members import running
 
 UNMOUNTED = {"unmounted": ("/var/lib/etcd",)}
 WAYS_TO_HIDE = [UNMOUNTED, {"dangling_link": "/d -> /e"}, {"bound": "/srv /data"}, {"data_error": "Input/output error"}]

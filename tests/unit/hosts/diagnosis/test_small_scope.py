@@ -16,8 +16,8 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from tests.unit.builders import name, unreachable
-from tests.unit.diagnosis.messages import with_starts
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks
+from tests.unit.hosts.diagnosis.messages import with_starts
 from tests.unit.worlds import DOWN, LOST, RUNNING, STOPPED_AND_LOST, UNREACHABLE, Quorums, World, survey, world, worlds
 
 Surveyed = Mapping[str, "HostFacts | UnreachableHost"]

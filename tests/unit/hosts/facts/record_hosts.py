@@ -23,7 +23,7 @@ from requorum.hosts.facts.state import service_log
 from requorum.hosts.facts.state.api import API_COMMAND
 from requorum.hosts.launchers.facts import service
 from requorum.remote.script import exports
-from tests.unit.facts.record_samples import Member, until
+from tests.unit.hosts.facts.record_samples import Member, until
 from tests.unit.local_shell import variables_of
 
 RECORDED = Path(__file__).parent / "recorded" / "hosts"

@@ -18,8 +18,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.unit.facts.record_samples import RECORDED, Member, pack, until
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.record_samples import RECORDED, Member, pack, until
+from tests.unit.hosts.facts.samples import Sample
 
 RESTORED = RECORDED / "restored"
 TOKEN = "etcd-cluster"

@@ -11,7 +11,7 @@ import pytest
 from requorum.hosts.clients.openshift.changes import RestartMaster
 from tests.unit.local_shell import stand_in
 
-ROOT = Path(__file__).parents[3] / "requorum"
+ROOT = Path(__file__).parents[4] / "requorum"
 UNKNOWN = {
     # In bash 4.2.45, such a pattern matches nothing if the value is empty.
     r'\[\[[^]]* (==|!=|=) [^ ]*"\$\{\w+[%#]': "a trimmed expansion in a [[ ]] pattern: assign it to a variable first",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.common.bundle import shell_script
-from tests.tail.issuing import NEW_KEY, issue
+from tests.real_etcd.issuing import NEW_KEY, issue
 from tests.unit.local_shell import LocalShell
 
 pytestmark = pytest.mark.always

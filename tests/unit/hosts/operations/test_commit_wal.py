@@ -26,10 +26,10 @@ from requorum.hosts.recovery.fixtures.cluster import commit_wal_advice
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import conf, data, facts, node, process
 from tests.unit.etcd.wal_writer import FIRST, field, number
+from tests.unit.hosts.operations.wal_disk import SIZE, Disk, log, record_of
+from tests.unit.hosts.operations.wal_disk import disk as disk
+from tests.unit.hosts.operations.wal_disk import shell as shell
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
-from tests.unit.operations.wal_disk import SIZE, Disk, log, record_of
-from tests.unit.operations.wal_disk import disk as disk
-from tests.unit.operations.wal_disk import shell as shell
 
 BACKUP = PurePosixPath("/backup")
 

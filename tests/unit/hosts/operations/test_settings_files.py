@@ -30,8 +30,8 @@ from requorum.hosts.procedures.abort.rules import rollback_actions
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import emptied, healthy, leaderless, machine, name, peer, recovery_marker, stopped
-from tests.unit.diagnosis.preflight.sized_members import GIB, of_size
-from tests.unit.engine.fixtures.aborting_run import aborting
+from tests.unit.hosts.diagnosis.preflight.sized_members import GIB, of_size
+from tests.unit.hosts.recovery.fixtures.aborting_run import aborting
 from tests.unit.local_shell import LocalShell, stand_in
 
 SECRET = "hunter2-s3cret"

@@ -16,7 +16,7 @@ from requorum.hosts.operations.etcd import commit_wal
 from requorum.run.change import Change
 from tests.unit.builders import conf, facts
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 
 SIZE = 1 << 16

@@ -40,10 +40,10 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.hazards.deleted_files import DELETED, gone, with_open_files
-from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.observed_members import DOCKER
-from tests.unit.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.diagnosis.hazards.deleted_files import DELETED, gone, with_open_files
+from tests.unit.hosts.diagnosis.messages import with_starts
+from tests.unit.hosts.diagnosis.observed_members import DOCKER
+from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
 
 FENCE = Decisions(fence=True)
 

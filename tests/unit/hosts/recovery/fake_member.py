@@ -11,7 +11,7 @@ from hashlib import sha256
 from typing import Any
 
 from requorum.offline.backups.key_store import KeyValue, SnapshotStore
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell, Said
 
 DATABASE = Sample("3.4.23").db("m0")

@@ -34,7 +34,7 @@ from requorum.run.snapshots.search import search_runs
 from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, inventory, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 
 KEPT = {b"/same": b"1", b"/changed": b"1", b"/kept": b"1"}

@@ -37,7 +37,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.engine.pod_runs import run_on
+from tests.unit.hosts.recovery.pod_runs import run_on
 from tests.unit.pods import BARE, POD, pod_unit
 
 LENIENT = replace(POD, etcdctl_version="3.2.26")

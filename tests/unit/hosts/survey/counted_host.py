@@ -13,8 +13,8 @@ from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.state import ending, service_log
 from requorum.remote import Output
 from tests.unit.etcd.units import CONF, VENDOR, unit
-from tests.unit.facts.fake_systemd_host import printed_files
-from tests.unit.facts.samples import RECORDED, Sample
+from tests.unit.hosts.facts.fake_systemd_host import printed_files
+from tests.unit.hosts.facts.samples import RECORDED, Sample
 from tests.unit.local_shell import LocalShell, Said
 
 SAMPLE = Sample("3.4.23")

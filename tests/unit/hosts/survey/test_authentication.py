@@ -31,7 +31,7 @@ from requorum.remote import RemoteError
 from requorum.remote.credentials import Secret
 from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, machine, name, survey
-from tests.unit.engine.joins.fake_learner import Etcd, lacks
+from tests.unit.hosts.recovery.joins.fake_learner import Etcd, lacks
 from tests.unit.local_shell import Said
 
 HASH = bcrypt.hashpw(b"right", bcrypt.gensalt(4))

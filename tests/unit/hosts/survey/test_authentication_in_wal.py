@@ -1,4 +1,4 @@
-"""The login check reads the WAL entries that the database lacks. tests/tail/test_bump.py does this with real etcd."""
+"""The login check reads the WAL entries that the database lacks. tests/real_etcd/test_bump.py does this with real etcd."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.run.verdict import Verdict
 from tests.fuzz import seeds
-from tests.tail import tail_host
+from tests.real_etcd import tail_host
 from tests.unit.builders import conf, stopped
 from tests.unit.etcd.request_writer import put, request
 from tests.unit.etcd.wal_writer import FIRST, Writer

@@ -13,7 +13,7 @@ from requorum.hosts.facts.client_host import COMMAND, ClientHostFacts, ClientMac
 from requorum.hosts.survey.surveyor import ClientHostSurveyor
 from requorum.remote import Output, RemoteError, UnexpectedOutputError, UnreachableError
 from requorum.run.unknown import UnreachableHost
-from tests.unit.diagnosis.masters_and_nodes import M0, NODE, apart
+from tests.unit.hosts.diagnosis.masters_and_nodes import M0, NODE, apart
 
 
 class FakeRemote:

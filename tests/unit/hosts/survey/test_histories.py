@@ -13,7 +13,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.survey.histories import read_histories
 from tests.unit.builders import data, emptied, healthy, members, name, stopped
-from tests.unit.diagnosis.assessment.kubeadm_nodes import kubeadm
+from tests.unit.hosts.diagnosis.assessment.kubeadm_nodes import kubeadm
 
 FIRST, LATER = f"{0:016x}-{0:016x}.wal", f"{7:016x}-{900:016x}.wal"
 

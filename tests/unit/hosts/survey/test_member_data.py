@@ -19,7 +19,7 @@ from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError
 from requorum.remote.transfer import PROBE
 from tests.unit.builders import conf, facts
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries, snap_file
-from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, segments, unpack
+from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, Sample, segments, unpack
 from tests.unit.local_shell import LocalShell
 
 

@@ -14,7 +14,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.survey.nearby import read_nearby_data
 from tests.unit.builders import conf, emptied, healthy, machine, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 
 SAMPLE = Sample("3.4.23")

@@ -12,9 +12,9 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import TOOLS
 from requorum.hosts.survey import trials
 from tests.unit.builders import facts, machine
+from tests.unit.hosts.launchers.runtimes.hardened_host import HARDENED
+from tests.unit.hosts.launchers.runtimes.versioned_images import CONTAINER_HOST
 from tests.unit.local_shell import LocalShell, stand_in
-from tests.unit.runtimes.hardened_host import HARDENED
-from tests.unit.runtimes.versioned_images import CONTAINER_HOST
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")
 

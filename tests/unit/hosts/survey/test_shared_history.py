@@ -10,7 +10,7 @@ from requorum.etcd.storage.backend import read_image
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.survey.histories import find_unrelated
 from tests.unit.builders import conf, data, facts, name
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 
 OURS = Sample("3.4.23").db("m0")

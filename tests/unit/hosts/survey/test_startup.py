@@ -1,4 +1,4 @@
-"""The files on which etcd cannot start. tests/tail/test_startup.py compares such predictions with real etcd."""
+"""The files on which etcd cannot start. tests/real_etcd/test_startup.py compares such predictions with real etcd."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.hosts.survey.member_data import read_data
 from tests.unit.etcd.wal_writer import Writer, field, number, snap_file
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 
 NAME, GOOD = snap_file(120, 2)

@@ -38,9 +38,9 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.engine.survey.scripted_host import Scripted
 from tests.unit.etcd.units import RHEL, VENDOR, unit
-from tests.unit.facts.fake_systemd_host import printed_files
+from tests.unit.hosts.facts.fake_systemd_host import printed_files
+from tests.unit.hosts.survey.scripted_host import Scripted
 from tests.unit.local_shell import LocalShell, StreamsByFetch
 from tests.unit.pods import pod_unit
 

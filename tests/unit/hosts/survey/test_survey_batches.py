@@ -20,8 +20,8 @@ from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import UnexpectedOutputError
 from requorum.remote.answers import NOT_UNDERSTOOD
 from tests.unit.builders import name
-from tests.unit.engine.survey.counted_host import SAMPLE, Counted, deaf, printed
 from tests.unit.etcd.wal_writer import Writer, read_entries
+from tests.unit.hosts.survey.counted_host import SAMPLE, Counted, deaf, printed
 
 EVERY = {"conf", *commands("/backup")}
 DISCOVERY = {"discovery"}

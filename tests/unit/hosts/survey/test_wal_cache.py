@@ -19,7 +19,7 @@ from requorum.hosts.survey import wal_cache
 from requorum.hosts.survey.member_data import read_data
 from tests.unit.etcd.request_writer import put
 from tests.unit.etcd.wal_writer import FIRST, Writer
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell, stand_in
 
 SIZE = 1 << 20

@@ -20,8 +20,8 @@ from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.run.backup.newest import inspect_newest_backup
 from tests.unit import builders
 from tests.unit.builders import emptied, healthy, survey
-from tests.unit.facts.samples import Sample
-from tests.unit.procedures.backup.stored_backups import FakeRemote, codes, inventory, saved, suggested, write
+from tests.unit.hosts.facts.samples import Sample
+from tests.unit.offline.backups.stored_backups import FakeRemote, codes, inventory, saved, suggested, write
 
 
 def test_the_manifest_is_read_back(tmp_path: Path) -> None:

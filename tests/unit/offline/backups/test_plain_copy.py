@@ -30,8 +30,8 @@ from requorum.run.snapshots import search
 from requorum.run.snapshots.source import Outcome, SnapshotSource
 from tests import needs
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
-from tests.unit.procedures.backup.stored_backups import inventory
-from tests.unit.procedures.restore.snapshot_files import GOOD, TAKEN, WIDE, backup, flipped, write
+from tests.unit.offline.backups.stored_backups import inventory
+from tests.unit.run.snapshots.snapshot_files import GOOD, TAKEN, WIDE, backup, flipped, write
 
 STORED = "snapshot.db.zst.age"
 

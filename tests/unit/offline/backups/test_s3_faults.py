@@ -20,7 +20,7 @@ from requorum.offline.backups.stores import s3
 from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.backups.stores.s3_client import QUICK, S3Client
 from requorum.run.backup.newest import inspect_newest_backup
-from tests.unit.procedures.backup.stored_backups import inventory
+from tests.unit.offline.backups.stored_backups import inventory
 
 URL = S3Url("bucket", "etcd")
 SECRET = "hunter2"

@@ -1,4 +1,4 @@
-"""What `inspect` and `salvage` do about alarms. tests/tail/test_salvage.py shows that etcd accepts writes after a salvage."""
+"""What `inspect` and `salvage` do about alarms. tests/real_etcd shows that etcd accepts writes after a salvage."""
 
 from __future__ import annotations
 

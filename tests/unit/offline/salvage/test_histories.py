@@ -1,4 +1,4 @@
-"""A higher revision is newer only within one history. tests/tail/test_random_histories.py asks a real etcd."""
+"""A higher revision is newer only within one history. tests/real_etcd/test_random_histories.py asks a real etcd."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from requorum.offline.salvage.reading.source import open_source
 from requorum.offline.salvage.rebuild import open_sources
 from requorum.run.snapshots.found import describe_found
 from requorum.run.snapshots.search import search_control_node
-from tests.unit.procedures.restore.replay_hosts import hosts_with, puts
-from tests.unit.salvage.history_files import write
+from tests.unit.hosts.procedures.restore.replay_hosts import hosts_with, puts
+from tests.unit.offline.salvage.history_files import write
 
 
 def choose(preferred: str = "") -> Choice:

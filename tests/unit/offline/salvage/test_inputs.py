@@ -20,8 +20,8 @@ from requorum.offline.backups.encryption import ZSTD
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.inputs import open_inputs
 from tests.encrypted_backups import encrypt_backup, new_key
-from tests.unit.facts.samples import Sample
-from tests.unit.procedures.restore.snapshot_files import GOOD, WIDE, backup
+from tests.unit.hosts.facts.samples import Sample
+from tests.unit.run.snapshots.snapshot_files import GOOD, WIDE, backup
 
 SAMPLE = Sample("3.5.16")
 DB, SNAPSHOT = SAMPLE.db("m0"), SAMPLE.snapshot()

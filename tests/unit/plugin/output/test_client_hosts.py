@@ -19,7 +19,8 @@ from requorum.plugin.output.layout import flatten
 from requorum.remote import Output
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import name, names
-from tests.unit.diagnosis.masters_and_nodes import (
+from tests.unit.hosts.clients.flannel.flannel_hosts import MINE, keys
+from tests.unit.hosts.diagnosis.masters_and_nodes import (
     LOST,
     M0,
     M1,
@@ -33,7 +34,6 @@ from tests.unit.diagnosis.masters_and_nodes import (
     forced,
     run_on,
 )
-from tests.unit.platforms.flannel.flannel_hosts import MINE, keys
 
 
 def test_the_confirmation_lists_client_only_hosts(tmp_path: Path) -> None:

@@ -14,6 +14,8 @@ from tests.fuzz.mutations import PAGE
 from tests.fuzz.seeds import make_database
 from tests.unit.local_shell import LocalShell
 
+pytestmark = pytest.mark.quick
+
 
 def read(directory: Path, content: bytes) -> int:
     """Put the content in place, verify what is read, and return the number of round trips."""

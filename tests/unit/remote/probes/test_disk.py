@@ -9,6 +9,8 @@ import pytest
 
 from requorum.remote.probes import disk
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.mark.parametrize(
     ("line", "full"),

@@ -35,9 +35,9 @@ from requorum.run.backup import procedure
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.procedure import Outcome, take_backup
 from tests.unit.builders import healthy
-from tests.unit.procedures.backup.stored_backups import inventory, saved
-from tests.unit.procedures.quota.full_members import HEALTHY, Examine, codes
-from tests.unit.procedures.quota.full_members import examine as examine
+from tests.unit.hosts.procedures.quota.full_members import HEALTHY, Examine, codes
+from tests.unit.hosts.procedures.quota.full_members import examine as examine
+from tests.unit.offline.backups.stored_backups import inventory, saved
 
 MEMBERS = frozenset({1, 2, 3})
 CLUSTER_ID = initial_cluster_id(MEMBERS)
@@ -46,7 +46,7 @@ LONG_AGO = datetime(2020, 1, 1, tzinfo=timezone.utc)
 
 @dataclass(frozen=True)
 class Etcd:
-    """A store whose keys are never deleted. `tests/tail/test_continuity.py` asks real etcd."""
+    """A store whose keys are never deleted. `tests/real_etcd/test_continuity.py` asks real etcd."""
 
     created: dict[bytes, int]
     revision: int

@@ -15,9 +15,9 @@ from requorum.offline.backups.catalog import Pruned
 from requorum.offline.backups.format import Backup, list_backups
 from requorum.offline.backups.key_store import KeyValue
 from requorum.run.backup.lineage import find_bumps, find_predecessors, has_same_history
-from tests.unit.facts.samples import Sample
-from tests.unit.procedures.backup.pruning import prune
-from tests.unit.procedures.backup.stored_backups import saved
+from tests.unit.hosts.facts.samples import Sample
+from tests.unit.offline.backups.stored_backups import saved
+from tests.unit.run.backup.pruning import prune
 
 
 def after_restore(parent: Path, sha256: str, hours: float = 1, host: str = "a", cluster_id: str = "") -> Backup:

@@ -21,7 +21,7 @@ from requorum.offline.backups import unpack as snapshot_unpack
 from requorum.offline.backups.format import Manifest, SavedFile
 from requorum.remote import Remote
 from requorum.run.snapshots.source import SnapshotSource
-from tests.unit.facts.samples import RECORDED, Sample, unpack
+from tests.unit.hosts.facts.samples import RECORDED, Sample, unpack
 
 HOST = "etcd-0.example.com"
 GOOD = Sample("3.5.16").snapshot()

@@ -14,11 +14,11 @@ from requorum.hosts.procedures.restore.procedure import RestoreProcedure
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.run.snapshots.alternatives import offer_alternative
+from tests.unit.hosts.procedures.restore.fake_hosts import FakeRemote
+from tests.unit.offline.backups.stored_backups import inventory, write
 from tests.unit.plugin.output.restoring_run import restoring
-from tests.unit.procedures.backup.stored_backups import inventory, write
-from tests.unit.procedures.restore.fake_hosts import FakeRemote
-from tests.unit.procedures.restore.revisions import LATER, REVISION
-from tests.unit.procedures.restore.snapshot_files import GOOD
+from tests.unit.run.snapshots.revisions import LATER, REVISION
+from tests.unit.run.snapshots.snapshot_files import GOOD
 
 IDS = {member.id for member in read_image(GOOD).members}
 

@@ -8,9 +8,9 @@ import pytest
 
 from requorum.run.snapshots import search as find_snapshots
 from requorum.run.snapshots.found import FoundSnapshot, list_snapshots
-from tests.unit.procedures.backup.stored_backups import FakeRemote, suggested, write
-from tests.unit.procedures.restore.revisions import LATER, REVISION
-from tests.unit.procedures.restore.snapshot_files import GOOD, PACKERS
+from tests.unit.offline.backups.stored_backups import FakeRemote, suggested, write
+from tests.unit.run.snapshots.revisions import LATER, REVISION
+from tests.unit.run.snapshots.snapshot_files import GOOD, PACKERS
 
 
 @pytest.mark.parametrize("place", ["host", "to"])

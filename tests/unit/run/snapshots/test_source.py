@@ -22,8 +22,9 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.offline.backups import unpack as snapshot_unpack
 from tests.stored_keys import keys_at
-from tests.unit.facts.samples import VERSIONS, Sample
-from tests.unit.procedures.restore.snapshot_files import (
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
+from tests.unit.offline.salvage.history_files import write as write_puts
+from tests.unit.run.snapshots.snapshot_files import (
     GOOD,
     HOST,
     PACKERS,
@@ -37,7 +38,6 @@ from tests.unit.procedures.restore.snapshot_files import (
     write,
     zipped,
 )
-from tests.unit.salvage.history_files import write as write_puts
 
 LOW, HIGH = sorted((GOOD, WIDE), key=lambda content: read_image(content).revision)
 

@@ -15,8 +15,8 @@ from requorum.remote import UnexpectedOutputError
 from requorum.run.executor import ChangeStoppedError
 from requorum.run.verdict import Verdict
 from tests.unit.builders import healthy, members, name, names, survey
-from tests.unit.diagnosis.preflight.certified_hosts import SIGNS
-from tests.unit.platforms.ansible.ansible_machine import ALONE, BEFORE, Machine, apply, remove_hosts
+from tests.unit.hosts.clients.ansible.ansible_machine import ALONE, BEFORE, Machine, apply, remove_hosts
+from tests.unit.hosts.diagnosis.preflight.certified_hosts import SIGNS
 
 
 def listing(*numbers: int) -> SimpleNamespace:

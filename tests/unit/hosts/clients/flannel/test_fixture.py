@@ -29,8 +29,8 @@ from tests.unit.builders import (
     unreachable,
     with_advisor,
 )
-from tests.unit.platforms.flannel.flannel_hosts import MINE, OTHER, conf, on, text
-from tests.unit.procedures.restore.restores import ALL, RECOVERY, marker_of
+from tests.unit.hosts.clients.flannel.flannel_hosts import MINE, OTHER, conf, on, text
+from tests.unit.hosts.procedures.restore.restores import ALL, RECOVERY, marker_of
 
 
 class Unchanging(ClientHost):

@@ -44,8 +44,8 @@ from requorum.run.change import Change
 from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
 from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
+from tests.unit.hosts.clients.flannel.flannel_hosts import MINE, OTHER, conf, keys, on, text
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
-from tests.unit.platforms.flannel.flannel_hosts import MINE, OTHER, conf, keys, on, text
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
 PENDING = ("flanneld",)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.platforms.kubernetes.hosts import FakeHost
+from tests.unit.hosts.clients.kubernetes.hosts import FakeHost
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.run.change import Change
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import survey
-from tests.unit.diagnosis.masters_and_nodes import run_on
-from tests.unit.platforms.kubernetes.hosts import LOOPBACK, manifest_text
+from tests.unit.hosts.clients.kubernetes.hosts import LOOPBACK, manifest_text
+from tests.unit.hosts.diagnosis.masters_and_nodes import run_on
 
 
 def state(*urls: str, original: tuple[str, ...] = (), **more: object) -> ControlPlaneHost:

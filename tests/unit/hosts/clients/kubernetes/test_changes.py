@@ -21,8 +21,8 @@ from requorum.hosts.clients.openshift.facts import COMMAND as OPENSHIFT
 from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
 from requorum.remote.recording import recorded_output
 from requorum.run.change import ChangeFailedError
+from tests.unit.hosts.clients.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 from tests.unit.local_shell import stand_in
-from tests.unit.platforms.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 
 PARKED, SCHEDULER = "manifests-stopped-requorum", "kube-scheduler"
 FILES = [f"{one}.yaml" for one in COMPONENTS]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.hosts.clients.kubernetes.manifest import ApiManifest, ManifestError, parse
-from tests.unit.platforms.kubernetes.hosts import manifest_text
+from tests.unit.hosts.clients.kubernetes.hosts import manifest_text
 
 A, B, C = (f"https://{host}:2379" for host in ("a.example.com", "10.0.0.11", "[fd00::12]"))
 

@@ -31,9 +31,9 @@ from tests.unit.builders import (
     unreachable,
     with_advisor,
 )
-from tests.unit.diagnosis.masters_and_nodes import LOST, M0, M1, THREE, client_machine
-from tests.unit.platforms.kubernetes.hosts import LOOPBACK, manifest_text
-from tests.unit.platforms.kubernetes.planned_steps import Plan, stacked, state
+from tests.unit.hosts.clients.kubernetes.hosts import LOOPBACK, manifest_text
+from tests.unit.hosts.clients.kubernetes.planned_steps import Plan, stacked, state
+from tests.unit.hosts.diagnosis.masters_and_nodes import LOST, M0, M1, THREE, client_machine
 
 PLATFORM = KubernetesPlatform(frozenset())
 ALL = (client(2), client(0), client(1))

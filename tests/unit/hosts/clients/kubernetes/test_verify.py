@@ -13,8 +13,8 @@ import pytest
 from requorum.hosts.clients.kubernetes import manifest, objects, verify
 from requorum.hosts.clients.kubernetes.facts import ControlPlaneHost
 from requorum.hosts.clients.kubernetes.verify import Verifier
+from tests.unit.hosts.clients.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 from tests.unit.local_shell import stand_in
-from tests.unit.platforms.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 
 Objects = dict[str, int]
 """The revision of each ConfigMap, by NAMESPACE/NAME."""

@@ -49,8 +49,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.hosts.clients.openshift.master_configs import URLS, config
 from tests.unit.local_shell import LocalShell, stand_in
-from tests.unit.platforms.openshift.master_configs import URLS, config
 from tests.unit.pods import pod_unit
 
 

@@ -29,7 +29,7 @@ from requorum.run.patroni.facts import NodeState, parse_states, search_command, 
 from requorum.run.patroni.rules import check_election, choose_kept_keys, describe_removal, list_tasks
 from tests.unit.builders import data, emptied, inventory, members, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer
-from tests.unit.procedures.bump.bump_decisions import decided
+from tests.unit.hosts.procedures.bump.bump_decisions import decided
 
 REPORT = b'{"conn_url":"postgres://a","api_url":"url"}'
 CLUSTER = PatroniCluster(b"/db/orders", nodes={name: name for name in "abc"}, leader="a")

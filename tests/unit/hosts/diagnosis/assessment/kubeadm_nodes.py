@@ -8,7 +8,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from tests.unit.builders import conf, names
-from tests.unit.diagnosis.assessment.two_clusters import new
+from tests.unit.hosts.diagnosis.assessment.two_clusters import new
 from tests.unit.pods import pod_unit
 
 

@@ -33,8 +33,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import assert_choice
-from tests.unit.diagnosis.messages import codes, proof, with_starts
+from tests.unit.hosts.diagnosis.choices import assert_choice
+from tests.unit.hosts.diagnosis.messages import codes, proof, with_starts
 
 OLD = tuple(node(n) for n in (1, 2))
 STILL_RUNNING = "has removed a member that the running cluster still lists."

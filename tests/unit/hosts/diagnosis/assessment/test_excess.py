@@ -22,8 +22,8 @@ from requorum.hosts.diagnosis.assessment.means import Shortfall
 from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import data, emptied, healthy, inventory, machine, name, names, stopped
-from tests.unit.diagnosis.choices import keeping
 from tests.unit.etcd.keyless_states import keyless
+from tests.unit.hosts.diagnosis.choices import keeping
 
 TWO_WRITES = Writes(2, 102)
 UNCOMMITTED = Fork(100, (2, 102), written=TWO_WRITES)

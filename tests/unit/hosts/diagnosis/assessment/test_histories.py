@@ -41,7 +41,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.diagnosis.choices import decided, keeping
+from tests.unit.hosts.diagnosis.choices import decided, keeping
 
 States = dict[int, dict[bytes, bytes]]
 """A host's keys at each revision that it has not compacted."""

@@ -18,7 +18,7 @@ from requorum.hosts.diagnosis.assessment.hosts import (
 from requorum.hosts.diagnosis.assessment.selection import Selection
 from requorum.hosts.diagnosis.assessment.survivor import candidates
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, members, stopped, survey
-from tests.unit.diagnosis.choices import decided, keeping
+from tests.unit.hosts.diagnosis.choices import decided, keeping
 
 SAMPLES = {80: (2, 7)}
 QUORUM = (healthy(0), healthy(1))

@@ -32,10 +32,10 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
-from tests.unit.diagnosis.assessment.two_clusters import REFUSAL, bootstrap, new, serving
-from tests.unit.diagnosis.messages import advice, codes, proof
-from tests.unit.procedures.restore.restores import SNAPSHOT
+from tests.unit.hosts.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
+from tests.unit.hosts.diagnosis.assessment.two_clusters import REFUSAL, bootstrap, new, serving
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.procedures.restore.restores import SNAPSHOT
 
 GROWN = (*bootstrap([0]), *(ConfChange(20 * n, "add", node(n), f"m{n}", (peer(n),), term=2) for n in (1, 2)))
 

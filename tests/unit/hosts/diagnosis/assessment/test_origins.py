@@ -10,7 +10,7 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.histories import History
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, find_owner, is_founder
 from tests.unit.builders import data, emptied, inventory, member, members, name, node, peer, stopped
-from tests.unit.diagnosis.assessment.two_clusters import new, old
+from tests.unit.hosts.diagnosis.assessment.two_clusters import new, old
 
 
 def with_log(on_disk, **more):

@@ -31,9 +31,9 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.assessment.two_clusters import REFUSAL, new, old, serving
-from tests.unit.diagnosis.choices import assert_choice, decided, keeping
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.assessment.two_clusters import REFUSAL, new, old, serving
+from tests.unit.hosts.diagnosis.choices import assert_choice, decided, keeping
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 ACCEPTING = inventory(survivor=0, accept_loss=True)
 

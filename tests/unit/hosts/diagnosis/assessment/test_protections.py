@@ -30,11 +30,11 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import decided, keeping
-from tests.unit.diagnosis.hazards.deleted_files import with_open_files
-from tests.unit.diagnosis.hazards.nearby_copies import BAK, near, wal_data
-from tests.unit.diagnosis.messages import codes
-from tests.unit.diagnosis.verdict.leaderless_members import running
+from tests.unit.hosts.diagnosis.choices import decided, keeping
+from tests.unit.hosts.diagnosis.hazards.deleted_files import with_open_files
+from tests.unit.hosts.diagnosis.hazards.nearby_copies import BAK, near, wal_data
+from tests.unit.hosts.diagnosis.messages import codes
+from tests.unit.hosts.diagnosis.verdict.leaderless_members import running
 
 NOTHING_LOST = Means(compare=lambda *_: Shortfall())
 

@@ -20,7 +20,7 @@ from tests.unit.builders import (
     recovery_marker,
     stopped,
 )
-from tests.unit.diagnosis.assessment.kubeadm_nodes import kubeadm
+from tests.unit.hosts.diagnosis.assessment.kubeadm_nodes import kubeadm
 
 SAMPLES = {80: (2, 7)}
 

@@ -37,7 +37,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.diagnosis.choices import keeping
+from tests.unit.hosts.diagnosis.choices import keeping
 
 TORN = Crash("panic: invalid page type: 0: 0")
 SAMPLES = {90: (2, 7)}

@@ -28,7 +28,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import assert_choice, decided, keeping
+from tests.unit.hosts.diagnosis.choices import assert_choice, decided, keeping
 
 MakeHost = Callable[[int, DataDir], HostFacts]
 

@@ -34,8 +34,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import keeping
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.choices import keeping
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 LAGGING: dict[str, Any] = {"last": (2, 50), "commit": 50, "consistent": 50, "revision": 20}
 

@@ -25,8 +25,8 @@ from requorum.inventory.decisions import DecisionError, resolve_decisions, with_
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.last_block import describe_failures
 from requorum.run.verdict import Verdict
-from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
-from tests.unit.diagnosis.generated.model import World
+from tests.unit.hosts.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
+from tests.unit.hosts.diagnosis.generated.model import World
 
 
 @dataclass(frozen=True)

@@ -56,8 +56,8 @@ from requorum.remote.result import Result
 from requorum.run.snapshots import search
 from requorum.run.unknown import UnreachableHost
 from tests.unit import builders
-from tests.unit.diagnosis.generated import journals
-from tests.unit.diagnosis.generated.model import LOCALHOST, Disk, Entry, Host, Peer, World
+from tests.unit.hosts.diagnosis.generated import journals
+from tests.unit.hosts.diagnosis.generated.model import LOCALHOST, Disk, Entry, Host, Peer, World
 
 KEPT_ENTRIES = 60
 """The length of a purged WAL. It overlaps with that of a lagging member, but not with that of a reverted one."""

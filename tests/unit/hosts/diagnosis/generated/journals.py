@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timezone
 
-from tests.unit.diagnosis.generated.model import Host, World
+from tests.unit.hosts.diagnosis.generated.model import Host, World
 
 FLAG = "retired-option"
 KEY = "/etc/etcd/peer.key"

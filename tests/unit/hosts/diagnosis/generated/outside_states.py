@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from tests.unit.diagnosis.generated.adapter import Outcome, recover
-from tests.unit.diagnosis.generated.model import CAUSES, World
-from tests.unit.diagnosis.generated.properties import decode_state
+from tests.unit.hosts.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.hosts.diagnosis.generated.model import CAUSES, World
+from tests.unit.hosts.diagnosis.generated.properties import decode_state
 
 SPREADS = ("current:{0}", "current current current:{0}", "lagging current:{0} current:{0}", "current:{0} " * 3)
 

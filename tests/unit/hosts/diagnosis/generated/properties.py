@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from lab.drawn.messages import find_flaws
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence
-from tests.unit.diagnosis.generated.adapter import Outcome, recover
-from tests.unit.diagnosis.generated.fakes import name_of
-from tests.unit.diagnosis.generated.model import CONDITIONS, OPTIONS, ORIGINAL, SEPARATE, Host, World
+from tests.unit.hosts.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.hosts.diagnosis.generated.fakes import name_of
+from tests.unit.hosts.diagnosis.generated.model import CONDITIONS, OPTIONS, ORIGINAL, SEPARATE, Host, World
 
 CANNOT_START = ("damaged", "damaged-wal", "no-wal", "crashing")
 

@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given
 
 from requorum.common.decisions import UNDECIDED
-from tests.unit.diagnosis.generated.adapter import Outcome, recover
-from tests.unit.diagnosis.generated.fakes import name_of
-from tests.unit.diagnosis.generated.model import USERS, World
-from tests.unit.diagnosis.generated.properties import (
+from tests.unit.hosts.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.hosts.diagnosis.generated.fakes import name_of
+from tests.unit.hosts.diagnosis.generated.model import USERS, World
+from tests.unit.hosts.diagnosis.generated.properties import (
     CANNOT_START,
     Violations,
     check,

@@ -4,7 +4,6 @@ Each state is compared with the one in which the same hosts are merely stopped, 
 """
 
 from __future__ import annotations
-from tests.unit.diagnosis.generated import properties
 
 import re
 from dataclasses import replace
@@ -17,12 +16,12 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.data_dir import Crash, Trial
 from requorum.hosts.diagnosis.verdict import restart
-from tests.unit.diagnosis.generated import fakes, journals, properties
-from tests.unit.diagnosis.generated.adapter import Outcome, recover
-from tests.unit.diagnosis.generated.fakes import name_of
-from tests.unit.diagnosis.generated.model import CAUSES, CIRCUMSTANCES, World
-from tests.unit.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
-from tests.unit.diagnosis.generated.properties import Violations, check, drawn, is_whole, kept_writes
+from tests.unit.hosts.diagnosis.generated import fakes, journals, properties
+from tests.unit.hosts.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.hosts.diagnosis.generated.fakes import name_of
+from tests.unit.hosts.diagnosis.generated.model import CAUSES, CIRCUMSTANCES, World
+from tests.unit.hosts.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
+from tests.unit.hosts.diagnosis.generated.properties import Violations, check, drawn, is_whole, kept_writes
 
 NAMES = {
     "bad-flag": journals.FLAG,

@@ -17,11 +17,11 @@ from hypothesis import given
 from lab.drawn.messages import find_flaws
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.run.loss import Loss, Unread
-from tests.unit.diagnosis.generated import fakes
-from tests.unit.diagnosis.generated.adapter import Outcome, recover
-from tests.unit.diagnosis.generated.fakes import name_of
-from tests.unit.diagnosis.generated.model import Host, World
-from tests.unit.diagnosis.generated.properties import (
+from tests.unit.hosts.diagnosis.generated import fakes
+from tests.unit.hosts.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.hosts.diagnosis.generated.fakes import name_of
+from tests.unit.hosts.diagnosis.generated.model import Host, World
+from tests.unit.hosts.diagnosis.generated.properties import (
     CANNOT_START,
     Violations,
     advice_that_gives_up_data_has_true_evidence,

@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 from requorum.common.decisions import Decisions
 from requorum.run.loss import Unread
 from tests.unit.builders import name
-from tests.unit.diagnosis.generated import fakes, properties
-from tests.unit.diagnosis.generated.adapter import recover
-from tests.unit.diagnosis.generated.fakes import name_of
-from tests.unit.diagnosis.generated.model import OBSTACLES, World
-from tests.unit.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
-from tests.unit.diagnosis.generated.properties import GIVES_UP, Violations, check, drawn
+from tests.unit.hosts.diagnosis.generated import fakes, properties
+from tests.unit.hosts.diagnosis.generated.adapter import recover
+from tests.unit.hosts.diagnosis.generated.fakes import name_of
+from tests.unit.hosts.diagnosis.generated.model import OBSTACLES, World
+from tests.unit.hosts.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
+from tests.unit.hosts.diagnosis.generated.properties import GIVES_UP, Violations, check, drawn
 
 NAMES = {"leak": "limit on open files (1024)", "firewall": "does not serve clients at", "mystery": "cause is unknown"}
 

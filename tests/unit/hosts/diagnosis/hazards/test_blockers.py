@@ -38,7 +38,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 DENIED = replace(DEAF, error="Error: etcdserver: permission denied")
 

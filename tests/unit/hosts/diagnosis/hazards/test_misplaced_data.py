@@ -34,11 +34,11 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.hazards.nearby_copies import BAK, near, wal_data
-from tests.unit.diagnosis.messages import codes, proof
-from tests.unit.diagnosis.observed_members import DOCKER
-from tests.unit.facts.samples import VERSIONS, Sample
-from tests.unit.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.diagnosis.hazards.nearby_copies import BAK, near, wal_data
+from tests.unit.hosts.diagnosis.messages import codes, proof
+from tests.unit.hosts.diagnosis.observed_members import DOCKER
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
 
 
 def database_only(revision: int) -> HostFacts:

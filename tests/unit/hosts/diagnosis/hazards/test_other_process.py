@@ -18,7 +18,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.remote.probes.ports import LISTENERS, Listener, parse_listeners
 from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
-from tests.unit.diagnosis.messages import codes, text
+from tests.unit.hosts.diagnosis.messages import codes, text
 from tests.unit.pods import container_unit
 
 SHELL = "/user.slice/user-0.slice/session-4.scope"

@@ -40,9 +40,9 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.diagnosis.preflight.sized_members import GIB, of_size, with_quota
 from tests.unit.etcd import units
-from tests.unit.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.diagnosis.preflight.sized_members import GIB, of_size, with_quota
+from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
 
 
 def raised(kind: str = "NOSPACE") -> DataDir:

@@ -33,7 +33,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.preflight.certified_hosts import SIGNS, WHERE, host, leaf
+from tests.unit.hosts.diagnosis.preflight.certified_hosts import SIGNS, WHERE, host, leaf
 from tests.unit.made_certificates import CA, NOW, OTHER, certificate, encoded, files, public
 
 SURVIVOR = host(0, leaf(0), ca=SIGNS)

@@ -14,10 +14,10 @@ from requorum.hosts.diagnosis.preflight.stopped import exit_problem
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.network.peers import Outcome
 from tests.unit.builders import conf, data, healthy, leaderless, name, names, peer, stopped
-from tests.unit.diagnosis.preflight.certified_hosts import host, leaf
-from tests.unit.diagnosis.verdict.leaderless_members import running
+from tests.unit.hosts.diagnosis.preflight.certified_hosts import host, leaf
+from tests.unit.hosts.diagnosis.verdict.leaderless_members import running
+from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
 from tests.unit.made_certificates import OTHER
-from tests.unit.runtimes.data_only_hosts import in_container
 
 ON_LOOPBACK = conf(0, ETCD_LISTEN_PEER_URLS="http://127.0.0.1:2380")
 

@@ -13,8 +13,8 @@ from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.facts.network.peers import Link, Outcome
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import inventory, leaderless, name, survey
-from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.verdict.stopped_members import start_marker
+from tests.unit.hosts.diagnosis.messages import with_starts
+from tests.unit.hosts.diagnosis.verdict.stopped_members import start_marker
 
 
 def running(n: int, state: State = State.WAITING, outcome: Outcome = Outcome.ANSWERED) -> HostFacts:

@@ -8,7 +8,7 @@ from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.facts.state.v2_api import V2
 from tests.unit.builders import data, leaderless, members, node, stopped
-from tests.unit.diagnosis.assessment.two_clusters import new, old, serving
+from tests.unit.hosts.diagnosis.assessment.two_clusters import new, old, serving
 
 FOREIGN = data(2, cluster=0xC2, last=(9, 900), commit=900, consistent=900, revision=800)
 """Data of another cluster, which is far ahead of the kept one."""

@@ -36,7 +36,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import codes, proof, text, with_starts
+from tests.unit.hosts.diagnosis.messages import codes, proof, text, with_starts
 
 MARKER = replace(recovery_marker(), members=tuple(f"{node(n):x} {peer(n)}" for n in THREE))
 LOST = f"writes since the forced start of {name(0)} by recovery 20261105-0300"

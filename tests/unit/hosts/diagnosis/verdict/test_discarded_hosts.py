@@ -35,10 +35,10 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.assessment.two_clusters import new, old, serving
-from tests.unit.diagnosis.choices import keeping
-from tests.unit.diagnosis.messages import advice, codes, proof, text
-from tests.unit.diagnosis.verdict.other_history import FOREIGN, OTHER
+from tests.unit.hosts.diagnosis.assessment.two_clusters import new, old, serving
+from tests.unit.hosts.diagnosis.choices import keeping
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof, text
+from tests.unit.hosts.diagnosis.verdict.other_history import FOREIGN, OTHER
 
 any_other_history = pytest.mark.parametrize("other", OTHER.values(), ids=OTHER)
 

@@ -35,8 +35,8 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.verdict.earlier_force import FIRST, R1, ids, rejoined, stored
-from tests.unit.engine.survey.scripted_host import Scripted
+from tests.unit.hosts.diagnosis.verdict.earlier_force import FIRST, R1, ids, rejoined, stored
+from tests.unit.hosts.survey.scripted_host import Scripted
 
 LISTED = member(0), rejoined(1)
 SURVIVOR = replace(leaderless(0, stored(member(0), LISTED, ids(member(1), member(2)), 500)), forced_by=R1)

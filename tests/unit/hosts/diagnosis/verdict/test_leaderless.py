@@ -17,8 +17,8 @@ from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.survey.leaderless import should_have_leader
 from requorum.run.verdict import Verdict
 from tests.unit.builders import data, emptied, healthy, leaderless, name, names, stopped
-from tests.unit.diagnosis.verdict.leaderless_members import after_start, running, with_survivor
-from tests.unit.diagnosis.verdict.stopped_members import codes, diagnosed, run_for
+from tests.unit.hosts.diagnosis.verdict.leaderless_members import after_start, running, with_survivor
+from tests.unit.hosts.diagnosis.verdict.stopped_members import codes, diagnosed, run_for
 from tests.unit.pods import container_unit, pod_unit
 
 

@@ -36,8 +36,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import decided
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.choices import decided
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 FORCING = replace(recovery_marker(), members=member_lines(stopped(0)))
 

@@ -27,7 +27,7 @@ from tests.unit.builders import (
     stopped,
     unreachable,
 )
-from tests.unit.diagnosis.verdict.stopped_members import codes, diagnosed, run_for, start_marker, with_machine
+from tests.unit.hosts.diagnosis.verdict.stopped_members import codes, diagnosed, run_for, start_marker, with_machine
 
 
 def test_newest_wal_starts_first_and_the_emptied_member_is_replaced() -> None:

@@ -38,8 +38,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, proof, text
-from tests.unit.diagnosis.verdict.earlier_force import FIRST, R1, SECOND, ids, marker_of, rejoined, stored
+from tests.unit.hosts.diagnosis.messages import advice, proof, text
+from tests.unit.hosts.diagnosis.verdict.earlier_force import FIRST, R1, SECOND, ids, marker_of, rejoined, stored
 
 R2 = marker_of(SECOND, 0, member(0), rejoined(1), earlier=R1)
 """Host 0 was forced twice. Host 1 joined after the first time, and host 2 stayed away."""

@@ -27,7 +27,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import proof
+from tests.unit.hosts.diagnosis.messages import proof
 
 ROLLING_BACK = replace(recovery_marker(), way_back=f"{node(1):x}")
 

@@ -31,7 +31,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 NAMED = f"a9 was added at {peer(9)} and has never started."
 NOT_LISTED = [("member-not-in-inventory", "")]

@@ -41,8 +41,8 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.choices import assert_choice
-from tests.unit.diagnosis.messages import advice, codes, proof, text, with_starts
+from tests.unit.hosts.diagnosis.choices import assert_choice
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof, text, with_starts
 
 
 def bootstrapped(n: int) -> HostFacts:

@@ -37,8 +37,8 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.choices import assert_choice
-from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.hosts.diagnosis.choices import assert_choice
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 
 def test_healthy_when_all_members_respond_and_nothing_is_pending() -> None:

@@ -36,8 +36,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.choices import assert_choice, keeping
-from tests.unit.diagnosis.messages import advice, codes, proof, with_starts
+from tests.unit.hosts.diagnosis.choices import assert_choice, keeping
+from tests.unit.hosts.diagnosis.messages import advice, codes, proof, with_starts
 
 
 def test_lost_when_two_of_three_are_emptied() -> None:

@@ -23,7 +23,7 @@ from tests import needs
 from tests.unit import builders as b
 from tests.unit import kubeadm_manifest
 from tests.unit.etcd.quadlets import FOLDER, quadlet
-from tests.unit.facts.deployment.compose_reports import read, reported
+from tests.unit.hosts.launchers.facts.compose_reports import read, reported
 from tests.unit.local_shell import LocalShell, stand_in
 
 ALIASES = "\nspec:\n  hostAliases:\n  - {ip: 192.0.2.1, hostnames: [a, B]}\n"

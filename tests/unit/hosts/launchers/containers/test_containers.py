@@ -16,7 +16,7 @@ from requorum.hosts.launchers.facts import resolve as deployment
 from requorum.hosts.launchers.facts.compose_settings import like_peers
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.remote.probes.files import Files
-from tests.unit.facts.deployment.compose_reports import reported
+from tests.unit.hosts.launchers.facts.compose_reports import reported
 
 PROJECT = Project("db", "etcd1", "/srv/db", ("/srv/db/compose.yaml",))
 ONE_ETCD = "services:\n  etcd2: {image: 'coreos/etcd:v3.5'}\n  app: {image: patroni, ports: !reset []}\n"

@@ -24,8 +24,8 @@ from requorum.run.change import Change
 from tests.unit import builders as b
 from tests.unit.builders import with_advisor
 from tests.unit.etcd.units import unit
-from tests.unit.facts.deployment.discoveries import MEMBER, SYSTEM, error_on, found_on
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.kubeadm_manifest import HOME, MANIFEST, parsed, with_arguments
 from tests.unit.local_shell import stand_in
 from tests.unit.pods import pod_unit

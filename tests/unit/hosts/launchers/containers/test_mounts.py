@@ -33,8 +33,8 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.engine.survey.counted_host import SAMPLE, Counted, deaf, printed
-from tests.unit.facts.deployment.runtime_outputs import RUN, TEXTS, of_pod, of_unit
+from tests.unit.hosts.launchers.facts.runtime_outputs import RUN, TEXTS, of_pod, of_unit
+from tests.unit.hosts.survey.counted_host import SAMPLE, Counted, deaf, printed
 
 AS_INSTALLED = "-v /var/lib/etcd/:/var/lib/etcd/:z"
 HOST_PATH = "path: /var/lib/etcd\n"

@@ -6,8 +6,8 @@ import pytest
 
 from tests.unit.etcd.quadlets import DROP_IN, ENVIRONMENT, FOLDER, GENERATED, QUADLET, VOLUMES
 from tests.unit.etcd.units import IMAGE, OWN, unit
-from tests.unit.facts.deployment.discoveries import MEMBER, error_on, found_on
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import MEMBER, error_on, found_on
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The settings of a member that is down, and has neither data nor a log. tests/tail has those of a real etcd."""
+"""The settings of a member that is down, and has neither data nor a log. tests/real_etcd has those of a real etcd."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from requorum.hosts.launchers.discovery.observation_sources import Sources
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.observed import parse_record
 from requorum.remote.recording import recorded_output
-from tests.unit.engine.survey.observing import FakeRemote, as_flags, look
+from tests.unit.hosts.launchers.discovery.observing import FakeRemote, as_flags, look
 
 CLUSTER = "m0=http://192.0.2.10:2380,m1=http://192.0.2.1:2380"
 

@@ -8,7 +8,7 @@ from requorum.hosts.launchers.discovery.discover import discover
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.resolve import Deployment
 from tests.unit.etcd.units import flags, unit
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 
 SYSTEM = "/etc/systemd/system"
 MEMBER = unit(f"ExecStart=/opt/kv/bin/etcd{flags()}")

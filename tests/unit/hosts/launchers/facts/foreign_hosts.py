@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 
 

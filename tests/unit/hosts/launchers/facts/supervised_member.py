@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from requorum.etcd.config.model import URL_SETTINGS
 from tests.unit.etcd.units import unit
-from tests.unit.facts.deployment.discoveries import SYSTEM
+from tests.unit.hosts.launchers.facts.discoveries import SYSTEM
 
 SETTINGS = {
     **dict.fromkeys(URL_SETTINGS, "http://127.0.0.1:1"),

@@ -19,9 +19,9 @@ from requorum.hosts.procedures.companions import describe_companions
 from requorum.inventory.model import Launching
 from requorum.run.description import NOT_BINDING
 from tests.unit.etcd.units import unit
-from tests.unit.facts.deployment.discoveries import SYSTEM
-from tests.unit.facts.deployment.supervised_member import SETTINGS, SUPERVISOR
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import SYSTEM
+from tests.unit.hosts.launchers.facts.supervised_member import SETTINGS, SUPERVISOR
 from tests.unit.local_shell import stand_in
 
 GROUP = "/system.slice/docker-id-pg.scope"

@@ -11,7 +11,7 @@ from requorum.etcd.config.compose.project import Created, Project
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts.compose_members import check_single_member
 from requorum.remote.probes.files import Files
-from tests.unit.facts.deployment.foreign_hosts import service
+from tests.unit.hosts.launchers.facts.foreign_hosts import service
 
 
 def member(peer: str, published: int = 0, **keys: object) -> dict:

@@ -18,7 +18,7 @@ from requorum.hosts.launchers.facts import compose_settings, config_files, pream
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.remote.probes.files import Files, parse_files
 from requorum.remote.recording import recorded_output
-from tests.unit.facts.deployment.compose_reports import COMMAND, PROJECT, container, read, reported, volume
+from tests.unit.hosts.launchers.facts.compose_reports import COMMAND, PROJECT, container, read, reported, volume
 
 ANONYMOUS = f"/docker/volumes/{'a' * 64}/_data"
 PORTS = [{"published": "2379", "target": 2379}]

@@ -10,7 +10,7 @@ import pytest
 
 from requorum.etcd.config.compose.project import Created
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
-from tests.unit.facts.deployment.compose_reports import COMMAND, container, read, reported
+from tests.unit.hosts.launchers.facts.compose_reports import COMMAND, container, read, reported
 
 FAKE_DOCKER = """docker() {
   case $* in

@@ -11,8 +11,8 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
 from requorum.hosts.launchers.containers.docker import ENGINE
 from tests.unit.etcd.units import IMAGE, OWN, unit
-from tests.unit.facts.deployment.discoveries import error_on, found_on
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import error_on, found_on
 from tests.unit.local_shell import LocalShell, stand_in
 
 MOVED = "/srv/volumes/kv/_data"

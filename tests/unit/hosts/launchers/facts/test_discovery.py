@@ -18,8 +18,8 @@ from requorum.remote import RemoteError
 from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import recorded_output
 from tests.unit.etcd.units import CONF, DEBIAN, DEFAULT, ENV, LAYOUTS, OWN, VENDOR, flags, parsed, unit, variables
-from tests.unit.facts.deployment.discoveries import MEMBER, SYSTEM, error_on, found_on
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.local_shell import stand_in
 
 OTHER = unit("ExecStart=/usr/bin/etcd --name=events --data-dir=/var/lib/events")

@@ -15,11 +15,11 @@ from requorum.hosts.launchers.facts.offline import find_data_dir
 from requorum.inventory import Ssh
 from requorum.inventory.init_errors import MemberListError
 from tests.unit.etcd.units import DEBIAN, DEFAULT, OWN, VENDOR, flags, unit
-from tests.unit.facts.deployment.discoveries import MEMBER, SYSTEM, error_on, found_on
-from tests.unit.facts.deployment.foreign_hosts import add_container, service
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_on, found_on
+from tests.unit.hosts.launchers.facts.foreign_hosts import add_container, service
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[5]
 BITNAMI = ["/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh"]
 
 

@@ -12,7 +12,7 @@ from requorum.hosts.launchers.containers.docker import DOCKER
 from requorum.hosts.launchers.facts import preamble
 from requorum.hosts.launchers.facts.runtime import CONTAINER, ETCD, FIND, NODE_UNITS, SERVICE, TOOLS
 from tests.unit.etcd.quadlets import quadlet
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 
 RUNNING = "/proc/7/root/usr/bin"

@@ -20,9 +20,9 @@ from requorum.hosts.survey.describe import describe_commands
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError
 from tests.unit.etcd.units import CONF, OWN, flags, unit, variables
-from tests.unit.facts.deployment.discoveries import MEMBER, SYSTEM, error_on, found_on
-from tests.unit.facts.deployment.supervised_member import SETTINGS, SUPERVISOR
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_on, found_on
+from tests.unit.hosts.launchers.facts.supervised_member import SETTINGS, SUPERVISOR
 from tests.unit.local_shell import stand_in
 
 

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from tests.unit.facts.deployment.discoveries import error_on
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.launchers.facts.discoveries import error_on
 from tests.unit.local_shell import stand_in
 
 

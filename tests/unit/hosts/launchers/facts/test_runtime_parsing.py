@@ -19,7 +19,7 @@ from requorum.hosts.launchers.facts import service
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from tests.unit.builders import facts, parse_conf
-from tests.unit.facts.deployment.runtime_outputs import IMAGE, RUN, TEXTS, of_pod, of_unit
+from tests.unit.hosts.launchers.facts.runtime_outputs import IMAGE, RUN, TEXTS, of_pod, of_unit
 
 
 def test_masked_unit_on_systemd_219() -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.launchers.runtimes.registry import runtime_for
-from tests.unit.diagnosis.observed_members import DOCKER, observed
+from tests.unit.hosts.diagnosis.observed_members import DOCKER, observed
 
 
 def in_container(facts, launcher=DOCKER, version="3.5.16", **state):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
-from tests.unit.runtimes.rooted_shell import HOST
+from tests.unit.hosts.launchers.runtimes.rooted_shell import HOST
 
 
 def extract_script(image: str = "IMAGE") -> str:

@@ -31,9 +31,9 @@ from requorum.hosts.launchers.runtimes.static_pod.changes import (
 from requorum.hosts.operations.image_tools import remove_tools
 from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import conf, data, facts, machine, members, parse_sourced, unit
+from tests.unit.hosts.launchers.runtimes.rooted_shell import HOST, Rooted, sha256
 from tests.unit.local_shell import stand_in, variables_of
 from tests.unit.pods import POD, pod_unit
-from tests.unit.runtimes.rooted_shell import HOST, Rooted, sha256
 
 NODE = "origin-node.service"
 TEXT = "# a comment\nETCD_NAME=m0"

@@ -11,7 +11,7 @@ from requorum.hosts import operations
 from requorum.hosts.diagnosis.health import boot_state_note
 from requorum.hosts.diagnosis.keep_stopped import stays_stopped
 from requorum.hosts.launchers.runtimes.compose.changes import force_changes
-from tests.unit.runtimes.compose_hosts import FILE, SOURCE, host
+from tests.unit.hosts.launchers.runtimes.compose_hosts import FILE, SOURCE, host
 
 
 @pytest.mark.parametrize(

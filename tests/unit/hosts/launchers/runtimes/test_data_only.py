@@ -14,9 +14,9 @@ from requorum.hosts.operations.image_tools import remove_tools
 from requorum.remote import script
 from requorum.run.unknown import MissingFactError
 from tests.unit.builders import emptied, healthy, members
-from tests.unit.diagnosis.observed_members import DOCKER
+from tests.unit.hosts.diagnosis.observed_members import DOCKER
+from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
 from tests.unit.local_shell import LocalShell
-from tests.unit.runtimes.data_only_hosts import in_container
 
 
 def test_every_stop_follows_the_fence():

@@ -12,10 +12,10 @@ from requorum.hosts.launchers.runtimes.engines import START_ALONE, DisableRestar
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.etcd.units import LAYOUTS, parsed
+from tests.unit.hosts.launchers.runtimes.extraction import extract_script
+from tests.unit.hosts.launchers.runtimes.rooted_shell import HOST, Rooted
 from tests.unit.local_shell import stand_in
 from tests.unit.pods import container_unit
-from tests.unit.runtimes.extraction import extract_script
-from tests.unit.runtimes.rooted_shell import HOST, Rooted
 
 CHANGE = DisableRestarts(HOST, "kv")
 

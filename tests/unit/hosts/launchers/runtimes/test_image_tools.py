@@ -8,9 +8,9 @@ import pytest
 
 from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOLS
 from requorum.hosts.launchers.runtimes.image_tools import RemoveTools
+from tests.unit.hosts.launchers.runtimes.extraction import extract_script
+from tests.unit.hosts.launchers.runtimes.rooted_shell import HOST, Rooted
 from tests.unit.local_shell import stand_in
-from tests.unit.runtimes.extraction import extract_script
-from tests.unit.runtimes.rooted_shell import HOST, Rooted
 
 
 @pytest.fixture

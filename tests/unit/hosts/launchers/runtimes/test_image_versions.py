@@ -20,8 +20,8 @@ from requorum.hosts.launchers.facts.runtime import ASIDE, PARKED
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.builders import emptied, facts, healthy, machine, name
+from tests.unit.hosts.launchers.runtimes.versioned_images import CONTAINER_HOST
 from tests.unit.pods import POD, container_unit, pod_unit
-from tests.unit.runtimes.versioned_images import CONTAINER_HOST
 
 ONE = name(0)
 POD_HOST = facts(0, unit=pod_unit())

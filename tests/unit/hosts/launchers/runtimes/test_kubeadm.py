@@ -18,9 +18,9 @@ from requorum.hosts.operations import etcd, fence
 from requorum.hosts.recovery.roles import Role
 from requorum.run.change import Change
 from tests.unit.builders import emptied, healthy, leaderless, name, recovery_marker, stopped
-from tests.unit.engine.pod_runs import run_on
+from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import as_pod, configured
+from tests.unit.hosts.recovery.pod_runs import run_on
 from tests.unit.kubeadm_manifest import HOME, MANIFEST, parsed, with_arguments
-from tests.unit.runtimes.kubeadm_hosts import as_pod, configured
 
 HAS_SERVED = replace(leaderless(0), api=replace(healthy(0).api, linear=False, members=None))
 

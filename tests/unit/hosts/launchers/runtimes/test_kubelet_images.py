@@ -14,7 +14,7 @@ from requorum.hosts.launchers.facts.image_files import IMAGE_FILES, MOUNT_STEM
 from requorum.hosts.launchers.facts.runtime import KUBELET, TOOLS
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools
 from tests.unit import builders as b
-from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.kubeadm_manifest import IMAGE, parsed
 from tests.unit.local_shell import stand_in
 

@@ -16,8 +16,8 @@ from requorum.hosts.launchers.facts.runtime import MANIFEST
 from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod, SaveManifest
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
+from tests.unit.hosts.launchers.runtimes.rooted_shell import HOST, Rooted, sha256
 from tests.unit.pods import POD, pod_unit
-from tests.unit.runtimes.rooted_shell import HOST, Rooted, sha256
 
 
 @pytest.fixture

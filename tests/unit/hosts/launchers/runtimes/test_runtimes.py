@@ -59,8 +59,8 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
+from tests.unit.hosts.launchers.runtimes.image_hosts import CONTAINER_HOST, POD_HOST
 from tests.unit.pods import BARE, POD, container_unit, pod_unit
-from tests.unit.runtimes.image_hosts import CONTAINER_HOST, POD_HOST
 
 ONE, NODE = name(0), "origin-node.service"
 UNIT = "etcd_container.service"

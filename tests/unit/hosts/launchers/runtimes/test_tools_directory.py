@@ -10,8 +10,8 @@ import pytest
 
 from requorum.hosts.launchers.facts.runtime import TOOLS
 from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTools
+from tests.unit.hosts.launchers.runtimes.hardened_host import HARDENED
 from tests.unit.local_shell import LocalShell, Said, stand_in
-from tests.unit.runtimes.hardened_host import HARDENED
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")
 

@@ -15,8 +15,8 @@ from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.run.change import ChangeFailedError
 from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, unit, variables
+from tests.unit.hosts.launchers.runtimes.unit_hosts import UNIT, host_with
 from tests.unit.local_shell import LocalShell
-from tests.unit.runtimes.unit_hosts import UNIT, host_with
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)

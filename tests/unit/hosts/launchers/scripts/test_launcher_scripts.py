@@ -14,7 +14,7 @@ from requorum.hosts.launchers.scripts import facts as script_facts
 from requorum.hosts.launchers.scripts.facts import LauncherScripts
 from requorum.offline.scripts.shell import Shell
 from tests.unit.builders import conf, emptied
-from tests.unit.diagnosis.observed_members import DOCKER, observed
+from tests.unit.hosts.diagnosis.observed_members import DOCKER, observed
 from tests.unit.local_shell import LocalShell, stand_in
 
 DELETING = {

@@ -28,7 +28,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.diagnosis.verdict.other_history import OTHER
+from tests.unit.hosts.diagnosis.verdict.other_history import OTHER
 from tests.unit.pods import BARE, pod_unit
 
 BEGUN = replace(recovery_marker(), members=member_lines(leaderless(0)))

@@ -19,7 +19,7 @@ from requorum.offline.backups.format import Backup, list_backups
 from requorum.remote import UnreachableError
 from tests.unit import builders
 from tests.unit.builders import healthy
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell, stand_in
 
 SAMPLE = Sample("3.4.23")

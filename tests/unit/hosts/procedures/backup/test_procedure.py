@@ -23,9 +23,9 @@ from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.remote.lock import HostLock
 from tests.encrypted_backups import new_key
 from tests.unit.builders import healthy, machine, members, name, stopped
-from tests.unit.facts.samples import VERSIONS, Sample
-from tests.unit.procedures.backup.backup_world import SAMPLE, FakeRemote, World
-from tests.unit.procedures.backup.backup_world import world as world
+from tests.unit.hosts.facts.samples import VERSIONS, Sample
+from tests.unit.hosts.procedures.backup.backup_world import SAMPLE, FakeRemote, World
+from tests.unit.hosts.procedures.backup.backup_world import world as world
 
 
 @pytest.mark.parametrize("version", VERSIONS)

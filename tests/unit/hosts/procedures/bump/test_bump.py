@@ -41,9 +41,9 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
-from tests.unit.diagnosis.assessment.two_clusters import serving
-from tests.unit.procedures.bump.bump_decisions import RECOVERY, STAGING, current, decided
+from tests.unit.hosts.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
+from tests.unit.hosts.diagnosis.assessment.two_clusters import serving
+from tests.unit.hosts.procedures.bump.bump_decisions import RECOVERY, STAGING, current, decided
 
 ALONE = members(0)
 

@@ -1,4 +1,4 @@
-"""When the survivor's copy is begun in the background. tests/tail/test_early_copy.py makes it with real etcd."""
+"""When the survivor's copy is begun in the background. tests/real_etcd/test_early_copy.py makes it with real etcd."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from requorum.hosts.procedures.bump import early_copy
 from requorum.hosts.procedures.restore.changes import DiscardRestored
 from requorum.run.patroni.plan import PatroniPlan
 from tests.unit.builders import emptied, inventory, recovery_marker, stopped
+from tests.unit.hosts.procedures.bump.bump_decisions import STAGING, current, decided
 from tests.unit.local_shell import LocalShell
-from tests.unit.procedures.bump.bump_decisions import STAGING, current, decided
 
 USED = 100 << 20
 

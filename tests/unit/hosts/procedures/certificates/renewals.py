@@ -11,8 +11,8 @@ from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.recovery.run import Run
 from tests.unit.builders import healthy, peer
+from tests.unit.hosts.procedures.certificates.tls_runs import KEY, run_for
 from tests.unit.made_certificates import CA, certificate, files
-from tests.unit.procedures.certificates.tls_runs import KEY, run_for
 
 
 def expiring(n: int, days: int = 10, trusted: bytes = CA, issuer: str = "ca") -> Certificates:

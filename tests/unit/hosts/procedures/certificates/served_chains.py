@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from requorum.hosts.procedures.certificates.fixture import Authority
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from tests.unit.cluster_pki import ISSUING, ROOT, make_leaf
-from tests.unit.procedures.certificates.orders import ADDRESS, member, order_for, with_file
+from tests.unit.hosts.procedures.certificates.orders import ADDRESS, member, order_for, with_file
 
 
 @contextmanager

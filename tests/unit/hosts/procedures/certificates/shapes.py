@@ -21,7 +21,7 @@ from requorum.hosts.procedures.certificates.rules import add_renewals
 from tests.unit.builders import conf, facts, machine, recovery_marker, unit
 from tests.unit.ca_folder import ME, POLICY
 from tests.unit.cluster_pki import ISSUING, make_leaf
-from tests.unit.procedures.certificates.kubeadm_node import Node
+from tests.unit.hosts.procedures.certificates.kubeadm_node import Node
 
 SEPARATE = {"cert-file": "server.crt", "key-file": "server.key", "trusted-ca-file": "trusted.crt"}
 SUBJECT = r"CN=system:etcd $one,OU=a/b\+c,O=Müller GmbH,C=DE"

@@ -21,8 +21,8 @@ from requorum.hosts.procedures.certificates.changes import (
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
 from tests.unit.ca_folder import JOINER, NAMES, SIGNER, Place, make
+from tests.unit.hosts.procedures.certificates.installs import ASIDE, CA_FILE, CERT, KEY, install, prepare_signed
 from tests.unit.local_shell import stand_in
-from tests.unit.procedures.certificates.installs import ASIDE, CA_FILE, CERT, KEY, install, prepare_signed
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum.hosts.procedures.certificates import clients
 from tests.unit.builders import conf, healthy
+from tests.unit.hosts.procedures.certificates.dates import LONG_AGO
 from tests.unit.made_certificates import CA, CONF, certificate, files
-from tests.unit.procedures.certificates.dates import LONG_AGO
 
 
 def test_only_expired_clients_of_the_trusted_ca_are_named(tmp_path: Path) -> None:

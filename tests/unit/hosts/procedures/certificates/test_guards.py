@@ -15,9 +15,9 @@ from requorum.hosts.procedures.certificates.fixture import Authority
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from tests.unit.builders import inventory, name, names
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf
-from tests.unit.procedures.certificates.orders import ADDRESS, member, order_for, with_file
-from tests.unit.procedures.certificates.renewals import renewal
-from tests.unit.procedures.certificates.tls_runs import use_tls  # noqa: F401
+from tests.unit.hosts.procedures.certificates.orders import ADDRESS, member, order_for, with_file
+from tests.unit.hosts.procedures.certificates.renewals import renewal
+from tests.unit.hosts.procedures.certificates.tls_runs import use_tls  # noqa: F401
 
 EXPIRING_AND_EXPIRED = pytest.mark.parametrize("days", [10, -1], ids=["renewal", "repair"])
 

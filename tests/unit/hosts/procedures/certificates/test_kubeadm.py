@@ -24,8 +24,8 @@ from requorum.hosts.procedures.certificates.changes import signed_path
 from requorum.hosts.procedures.certificates.rules import add_renewals, describe_not_renewed
 from tests.unit.builders import inventory, machine, name, recovery_marker
 from tests.unit.cluster_pki import ROOT, make_leaf
+from tests.unit.hosts.procedures.certificates.kubeadm_node import PKI, SETTINGS, Node
 from tests.unit.made_certificates import encoded
-from tests.unit.procedures.certificates.kubeadm_node import PKI, SETTINGS, Node
 
 
 @pytest.fixture

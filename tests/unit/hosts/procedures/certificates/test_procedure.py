@@ -40,10 +40,10 @@ from tests.unit.builders import (
     stopped,
     unit,
 )
-from tests.unit.idle_steps import without_action
+from tests.unit.hosts.procedures.certificates.tls_runs import KEY, codes, run_for, valid
+from tests.unit.hosts.procedures.certificates.tls_runs import use_tls as use_tls
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, files
-from tests.unit.procedures.certificates.tls_runs import KEY, codes, run_for, valid
-from tests.unit.procedures.certificates.tls_runs import use_tls as use_tls
+from tests.unit.runbook.idle_steps import without_action
 
 LONG_AGO = NOW - timedelta(days=4000)
 

@@ -21,10 +21,10 @@ from requorum.run.verdict import Verdict
 from runbook import test_expiring_certificates as steps
 from runbook.test_wrong_certificates import faulty_certificates
 from tests.unit.builders import healthy, member, names, stopped
-from tests.unit.idle_steps import without_action
+from tests.unit.hosts.procedures.certificates.renewals import ALL_EXPIRING, expiring, renewal
+from tests.unit.hosts.procedures.certificates.tls_runs import KEY, codes, run_for, use_tls  # noqa: F401
 from tests.unit.made_certificates import NOW, certificate
-from tests.unit.procedures.certificates.renewals import ALL_EXPIRING, expiring, renewal
-from tests.unit.procedures.certificates.tls_runs import KEY, codes, run_for, use_tls  # noqa: F401
+from tests.unit.runbook.idle_steps import without_action
 
 
 def test_nothing_is_renewed_without_the_option() -> None:

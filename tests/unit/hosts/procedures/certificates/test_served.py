@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.unit.hosts.procedures.certificates.served_chains import check_presented_chain
 from tests.unit.local_shell import LocalShell
-from tests.unit.procedures.certificates.served_chains import check_presented_chain
 
 
 @pytest.mark.parametrize("presents_chain", [True, False])

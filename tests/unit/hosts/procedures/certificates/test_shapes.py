@@ -13,7 +13,7 @@ from requorum.hosts.procedures.certificates import operations
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import inventory, recovery_marker
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf
-from tests.unit.procedures.certificates.shapes import SEPARATE, Member, check_content_is_kept
+from tests.unit.hosts.procedures.certificates.shapes import SEPARATE, Member, check_content_is_kept
 
 
 def as_peer(settings):

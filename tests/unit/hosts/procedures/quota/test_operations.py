@@ -14,9 +14,9 @@ from requorum.hosts.procedures.quota.operations import defragment
 from requorum.remote import Remote, RemoteError
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import healthy
+from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import as_pod
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, stand_in
-from tests.unit.runtimes.kubeadm_hosts import as_pod
 
 IMPATIENT = MANIFEST.replace("failureThreshold: 8", "failureThreshold: 2\n      periodSeconds: 2")
 

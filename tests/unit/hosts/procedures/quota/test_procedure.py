@@ -17,8 +17,17 @@ from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
 from runbook import test_full_quota as steps
 from tests.unit.builders import data, emptied, healthy, leaderless, names, process, stopped
-from tests.unit.procedures.quota.full_members import FULL, GIB, HEALTHY, Examine, codes, full, with_free, with_quota
-from tests.unit.procedures.quota.full_members import examine as examine
+from tests.unit.hosts.procedures.quota.full_members import (
+    FULL,
+    GIB,
+    HEALTHY,
+    Examine,
+    codes,
+    full,
+    with_free,
+    with_quota,
+)
+from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 
 def full_on_disk(n: int) -> HostFacts:

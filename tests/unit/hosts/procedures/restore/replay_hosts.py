@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.unit.etcd.wal_writer import FIRST, Writer
-from tests.unit.procedures.restore.fake_hosts import FakeHosts
+from tests.unit.hosts.procedures.restore.fake_hosts import FakeHosts
 
 ZEROS = bytes(4096)
 

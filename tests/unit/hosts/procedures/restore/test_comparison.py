@@ -6,7 +6,7 @@ from pathlib import Path
 
 from requorum.hosts.procedures.restore.fixture import compare_members
 from requorum.offline.backups.snapshot_file import read_file
-from tests.unit.engine.fake_member import DATABASE, KEYS, REVISION, FakeMember
+from tests.unit.hosts.recovery.fake_member import DATABASE, KEYS, REVISION, FakeMember
 
 
 def test_only_the_member_that_lacks_a_key_is_reported(tmp_path: Path) -> None:

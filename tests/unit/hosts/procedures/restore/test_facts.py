@@ -16,7 +16,7 @@ from requorum.hosts.procedures.restore.facts import compare_hosts
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import Remote
 from tests.unit.builders import conf, name, stopped, survey
-from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
+from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, Sample, unpack
 from tests.unit.local_shell import LocalShell
 
 

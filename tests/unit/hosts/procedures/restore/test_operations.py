@@ -31,7 +31,7 @@ from tests.unit.builders import (
     recovery_marker,
     survey,
 )
-from tests.unit.procedures.restore.restores import ALL, CORRUPT, RECOVERY, SNAPSHOT, marker_of
+from tests.unit.hosts.procedures.restore.restores import ALL, CORRUPT, RECOVERY, SNAPSHOT, marker_of
 
 BACKUPS, MARKER = PurePosixPath("/backup"), marker_of(ALL)
 

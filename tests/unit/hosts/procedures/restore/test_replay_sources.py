@@ -1,4 +1,4 @@
-"""Which entries are replayed from damaged or differing WALs. tests/tail/test_sources.py uses the files of real etcd."""
+"""Which entries are replayed from damaged or differing WALs. tests/real_etcd/test_sources.py uses the files of real etcd."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import RemoteError
 from tests.unit.builders import healthy_api, members, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
-from tests.unit.procedures.restore.fake_hosts import FakeHosts, FakeRemote
-from tests.unit.procedures.restore.replay_hosts import ZEROS, hosts_with, puts
+from tests.unit.hosts.procedures.restore.fake_hosts import FakeHosts, FakeRemote
+from tests.unit.hosts.procedures.restore.replay_hosts import ZEROS, hosts_with, puts
 
 
 def spoiled(writer: Writer, index: int) -> Writer:

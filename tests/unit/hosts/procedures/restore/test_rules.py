@@ -42,7 +42,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.procedures.restore.restores import ALL, CORRUPT, RECOVERY, SNAPSHOT, TWO, marker_of
+from tests.unit.hosts.procedures.restore.restores import ALL, CORRUPT, RECOVERY, SNAPSHOT, TWO, marker_of
 
 OTHER = replace(SNAPSHOT, label="/backup/b.db", sha256="b" * 64)
 ACCEPTING = inventory(accept_loss=True)

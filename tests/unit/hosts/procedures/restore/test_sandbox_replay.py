@@ -1,4 +1,4 @@
-"""The sandbox's WAL, and the refusals of a replay. tests/tail/test_replay.py runs real etcd on it."""
+"""The sandbox's WAL, and the refusals of a replay. tests/real_etcd/test_replay.py runs real etcd on it."""
 
 from __future__ import annotations
 

@@ -14,9 +14,9 @@ from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory.decisions import with_decisions
 from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, names, stopped, survey
-from tests.unit.diagnosis.messages import with_starts
-from tests.unit.diagnosis.verdict.leaderless_members import after_start, running, with_survivor
-from tests.unit.diagnosis.verdict.stopped_members import codes, diagnosed, with_machine
+from tests.unit.hosts.diagnosis.messages import with_starts
+from tests.unit.hosts.diagnosis.verdict.leaderless_members import after_start, running, with_survivor
+from tests.unit.hosts.diagnosis.verdict.stopped_members import codes, diagnosed, with_machine
 
 STARTS, UNTESTED = Trial(has_started=True), Trial(obstacle="too little disk space for a sandbox")
 KILLED = {"status": None, "signal": "KILL", "result": "oom-kill", "has_loaded": True}

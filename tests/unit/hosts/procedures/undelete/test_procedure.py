@@ -29,9 +29,9 @@ from requorum.run.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import emptied, inventory, leaderless, stopped, survey
 from tests.unit.etcd.stored_objects import ENCRYPTED, stored
-from tests.unit.platforms.kubernetes.hosts import LOOPBACK
-from tests.unit.platforms.kubernetes.planned_steps import stacked, state
-from tests.unit.procedures.quota.full_members import FULL, HEALTHY, codes, with_quota
+from tests.unit.hosts.clients.kubernetes.hosts import LOOPBACK
+from tests.unit.hosts.clients.kubernetes.planned_steps import stacked, state
+from tests.unit.hosts.procedures.quota.full_members import FULL, HEALTHY, codes, with_quota
 
 KEYS = {7: [Pair(b"/a/1", bytes(10**6)), Pair(b"/a/2", b"old"), Pair(b"/b", b"")], 0: [Pair(b"/a/2", b"new")]}
 Examine = Callable[..., Run]

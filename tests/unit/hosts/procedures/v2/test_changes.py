@@ -1,4 +1,4 @@
-"""The script around `etcdctl backup`. tests/tail/test_v2_backup.py runs it with the real programs."""
+"""The script around `etcdctl backup`. tests/real_etcd/test_v2_backup.py runs it with the real programs."""
 
 from __future__ import annotations
 

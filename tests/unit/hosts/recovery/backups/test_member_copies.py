@@ -12,7 +12,7 @@ from requorum.hosts.recovery.backups.member_copies import verified_revision
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import facts, machine
-from tests.unit.facts.samples import Sample
+from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell, stand_in
 
 CHECK = "Error: snapshot file integrity check failed. 2 errors found.\npage 4: unreachable unfreed\n"

@@ -1,7 +1,6 @@
 """A fake etcd against which a learner is verified."""
 
 from __future__ import annotations
-from requorum.hosts.recovery.run import Run
 
 import json
 from contextlib import nullcontext
@@ -11,6 +10,7 @@ from typing import cast
 from requorum.hosts.facts.state.api import LIST_COMMAND, STATUS_COMMAND
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.joins.join import Learner
+from requorum.hosts.recovery.run import Run
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
 

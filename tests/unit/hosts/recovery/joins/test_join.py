@@ -11,7 +11,7 @@ from requorum.hosts.survey.comparisons.hashes import COMPACTED, CompactedError
 from requorum.remote import UnexpectedOutputError
 from requorum.run.verdict import Verdict
 from tests.unit.builders import facts, name, node
-from tests.unit.engine.joins.fake_learner import Etcd, cluster, lacks
+from tests.unit.hosts.recovery.joins.fake_learner import Etcd, cluster, lacks
 from tests.unit.local_shell import Said
 
 

@@ -13,7 +13,7 @@ from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.joins.stale_members import compare_stale_member
 from requorum.offline.backups.key_store import KeyValue
 from tests.unit.builders import conf, data, emptied, healthy, name, stopped
-from tests.unit.engine.fake_member import COMPACTED, DATABASE, KEYS, REVISION, FakeMember
+from tests.unit.hosts.recovery.fake_member import COMPACTED, DATABASE, KEYS, REVISION, FakeMember
 
 KEPT = "Its data is kept in a separate directory."
 LATER = REVISION + 20

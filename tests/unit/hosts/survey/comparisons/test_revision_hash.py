@@ -1,4 +1,4 @@
-"""A known record can be taken off the end of etcd's hash. tests/tail/test_bump_hashes.py uses that with real etcd."""
+"""A known record can be taken off the end of etcd's hash. tests/real_etcd/test_bump_hashes.py uses that with real etcd."""
 
 from __future__ import annotations
 

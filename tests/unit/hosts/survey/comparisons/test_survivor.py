@@ -40,7 +40,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
-from tests.unit.engine.fake_member import COMPACTED, DATABASE, KEYS, REVISION, FakeMember
+from tests.unit.hosts.recovery.fake_member import COMPACTED, DATABASE, KEYS, REVISION, FakeMember
 from tests.unit.local_shell import LocalShell
 
 RECOVERY = recovery_marker().recovery
