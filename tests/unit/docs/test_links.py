@@ -25,6 +25,14 @@ def test_links_between_pages_resolve() -> None:
     assert broken == []
 
 
+def test_the_paths_in_the_guide_for_contributors_exist() -> None:
+    paths = re.findall(r"`((?!reports/)\w+/[\w./-]*)`", (PROJECT / "CONTRIBUTING.md").read_text(encoding="utf-8"))
+    assert "run/executor.py" in paths
+    assert [
+        path for path in paths if not (PROJECT / path).exists() and not (PROJECT / "requorum" / path).exists()
+    ] == []
+
+
 def test_pages_that_the_source_cites_exist() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (*SOURCE, *PROJECT.glob("inventories/*"))]
     cited = {name for text in texts for name in re.findall(r"docs/[\w/-]+\.md", text)}
