@@ -362,6 +362,8 @@ class Checker(ast.NodeVisitor):
                 name in vars(base) or name in assigned_attributes(base)
             ):
                 return fallback
+        if owner.__name__ == "BaseRun" and ast.unparse(node).startswith("run_of("):  # Only a run on hosts called it.
+            return self._attribute_of(node, resolve_name("requorum.hosts.recovery.run.Run"), name)
         if owner is _compat._Undoing:
             return self._attribute_of(node, resolve_name("requorum.hosts.diagnosis.rollback.HostRollbackPlan"), name)
         self._fault(node, f"{owner.__name__} has no attribute {name}")
