@@ -1,1 +1,1 @@
-"""What every package shares and no cluster is needed for: options, decisions, consent, problems, wording and parsers."""
+"""The values and helpers that every package uses: options, decisions, consent, problems, wording and parsers."""

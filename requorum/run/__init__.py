@@ -1,1 +1,4 @@
-"""What a run has on every deployment: a verdict, a loss, changes and their executor, and the shared part of each procedure."""
+"""What a run has on every deployment: the verdict, the statement of data loss, and the executor of changes.
+
+Its subpackages have the rules that deployments share for backups, snapshots, undeletes and Patroni.
+"""

@@ -1,1 +1,1 @@
-"""The reports that are built from a journal."""
+"""Build the HTML report, the Allure results and summary.json from a journal."""

@@ -1,1 +1,1 @@
-"""etcd's settings, and the places they are read from."""
+"""Read and edit etcd's settings in the text of a unit, a manifest, an environment file or a command."""

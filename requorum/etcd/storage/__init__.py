@@ -1,1 +1,1 @@
-"""Readers for etcd's data directory: the database, Raft snapshots and the WAL."""
+"""Read etcd's database, Raft snapshots and WAL, and decide whether two copies have the same history."""

@@ -1,1 +1,1 @@
-"""Write a plan, and hold a recovery to an approved one."""
+"""Write a plan, and make a recovery follow a plan that was approved."""

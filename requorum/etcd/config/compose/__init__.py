@@ -1,1 +1,1 @@
-"""Settings of an etcd that Docker Compose starts."""
+"""Read and edit etcd's settings in a Compose project."""

@@ -1,1 +1,1 @@
-"""Decide whose data is kept, and what each host has compared with it. `verdict.diagnose` tells the order of the steps."""
+"""Decide whose data is kept, and compare each host's data with it."""

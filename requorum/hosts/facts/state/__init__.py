@@ -1,1 +1,1 @@
-"""etcd's state, from its API, its files and its log."""
+"""Read etcd's state from its API, its files and its service log."""

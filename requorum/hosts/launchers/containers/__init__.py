@@ -1,1 +1,1 @@
-"""Containers, Compose projects and static pods."""
+"""Read the state of containers, Compose projects and static pods. `runtimes` changes them."""

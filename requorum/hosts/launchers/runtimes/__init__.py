@@ -1,1 +1,4 @@
-"""Stop, fence, start and force etcd. There is one runtime for each way to run it. No I/O."""
+"""Return the changes that stop, fence, start and force etcd.
+
+A launcher is what starts etcd on a host. A runtime is the class that operates one or more kinds of launcher.
+"""

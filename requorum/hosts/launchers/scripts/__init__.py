@@ -1,1 +1,1 @@
-"""Find out whether the scripts that start etcd would delete its data during a recovery."""
+"""Fetch the scripts that start etcd on a host. `offline.scripts` judges them."""

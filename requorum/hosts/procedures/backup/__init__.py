@@ -1,1 +1,4 @@
-"""`requorum backup` and `requorum verify`. The backups that a recovery makes are in `hosts.recovery.backups`."""
+"""What `requorum backup` and `requorum verify` do on hosts.
+
+`run.backup` has the shared rules, and `hosts.recovery.backups` has the backups that a recovery makes.
+"""

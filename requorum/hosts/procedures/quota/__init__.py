@@ -1,1 +1,1 @@
-"""A full quota: free space in the database, and raise the quota."""
+"""End a NOSPACE alarm: compact and defragment the database, and raise the quota."""

@@ -1,1 +1,1 @@
-"""Describe local files of etcd without starting it: what they contain, what is damaged, and how they are related."""
+"""`requorum inspect`: describe local files of etcd without starting it."""
