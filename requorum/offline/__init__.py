@@ -1,1 +1,1 @@
-"""Work on files and text without a cluster: stored backups, the salvage, `inspect`, `get`, `diff` and `explain`."""
+"""Work on files and text without a cluster: stored backups, the salvage, reading keys, logs and start scripts."""

@@ -1,4 +1,4 @@
-"""The register of deployments, which is the only place where the core names one.
+"""The register of deployments, which is the only place where the core names their modules.
 
 A released conftest.py loads only the plugin, so the plugin has to find the deployment of an inventory by itself. It looks
 the classes up by name, and uses them through `ManagedCluster` and `RunHooks`.

@@ -16,8 +16,18 @@ COMPLETE = (
 )
 """Every mutant of these modules is run."""
 
-SAMPLED = ("requorum/hosts/diagnosis", "requorum/statefulset/rules")
-"""The sample is drawn from the other modules in these directories."""
+SAMPLED = (
+    "requorum/hosts/diagnosis",
+    "requorum/statefulset/rules",
+    "requorum/etcd/alarms.py",
+    "requorum/etcd/api/member_names.py",
+    "requorum/etcd/tls",
+    "requorum/offline/logs",
+    "requorum/run/choices.py",
+    "requorum/run/diagnosis.py",
+    "requorum/run/loss.py",
+)
+"""The sample is drawn from the other modules in these places."""
 
 JUDGES = (
     "tests/unit/common",

@@ -41,7 +41,7 @@ Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)  # n
 
 @pytest.fixture
 def host(request, target):
-    return Host(run_of(request.config), target)
+    return Host(current_run(request.config), target)
 """
 
 

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import re
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from requorum.audit.journal.records import Confirmed, PhaseEnded, StepEnded
-from requorum.hosts.facts.host import HostFacts
 from requorum.plugin.output.layout import flatten
+from tests.plugin.outages import TYPED
 from tests.plugin.small_project import CONFTEST, Project
-from tests.unit.builders import data, emptied, leaderless, members, name, stopped, unreachable
+from tests.unit.builders import name
 
-TYPED = "requorum recover -i inventory.yaml"
 SURVEY = """
 from requorum.common import invocation, request
 from requorum.hosts.recovery import locks
@@ -24,6 +22,7 @@ from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.clients.patroni import fixture as patroni
 from requorum.remote import Remote, Result
+from tests.plugin.outages import OUTAGES, TYPED
 from tests.unit.builders import survey
 
 OUTAGE = os.environ["VERDICT"]
@@ -59,37 +58,10 @@ locks.lock_all_hosts = lambda run: None
 
 @pytest.fixture
 def host(request, target):
-    return Host(run_of(request.config), target)
+    return Host(current_run(request.config), target)
 """
 
 
-def changed(facts: HostFacts, **machine: object) -> HostFacts:
-    return replace(facts, machine=replace(facts.machine, **machine))
-
-
-def two_emptied() -> list[HostFacts]:
-    return [leaderless(0), *(changed(emptied(n), ports=frozenset()) for n in (1, 2))]
-
-
-def newer_data_damaged() -> list[HostFacts]:
-    newer = data(1, last=(2, 150), commit=150, consistent=150, revision=90, error="the WAL has a wrong checksum")
-    return [leaderless(0), stopped(1, newer), two_emptied()[2]]
-
-
-def newer_data_elsewhere() -> list[HostFacts]:
-    newer = data(1, members(1), last=(3, 150), commit=150, consistent=150, revision=90, cluster=7)
-    return [stopped(0), stopped(1, newer), unreachable(2)]
-
-
-OUTAGES = {
-    "two hosts unreachable": lambda: [leaderless(0), unreachable(1), unreachable(2)],
-    "blocked port": two_emptied,
-    "no backup space": lambda: [changed(one, backup_free=1000) for one in two_emptied()],
-    "outside cause": lambda: [stopped(n, masked=True) for n in range(3)],
-    "damaged data": newer_data_damaged,
-    "loss to accept": newer_data_elsewhere,
-    "no obstacle": two_emptied,
-}
 REFUSALS = [
     ("two hosts unreachable", (), "It is unreachable", f"--lost {name(1)} --lost {name(2)}"),
     ("blocked port", (), "Open the peer port", ""),

@@ -22,7 +22,7 @@ def test_gate(host):
     assert host.file("/etc/etcd/etcd.conf").exists
 
 
-@step(41.5, "Count the runs", on=Role.SURVIVOR)
+@step(41.45, "Count the runs", on=Role.SURVIVOR)
 def test_count(host):
     with precondition("the action has not run before"):
         assert not host.file("/run/site-step").exists
@@ -54,8 +54,8 @@ def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_pa
         assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["41.9 Notify the on-call channel"])
     assert messages == [f"Forcing a new etcd cluster from {lab3.host('etcd-0').name}."]
     steps = {step.number: step for step in read_report(done.report.parent).steps}
-    assert [len(steps[number].effective_changes) for number in (10.5, 41.5, 41.9)] == [0, 2, 1]
-    assert steps[41.5].ended <= steps[41.9].began <= steps[41.9].ended <= steps[42].began
+    assert [len(steps[number].effective_changes) for number in (10.5, 41.45, 41.9)] == [0, 2, 1]
+    assert steps[41.45].ended <= steps[41.9].began <= steps[41.9].ended <= steps[42].began
     assert_cluster_complete(lab3, writes)
     for one in (ready, plan, done):
         digest = one.output.partition("\nseal ")[2].split()[0]

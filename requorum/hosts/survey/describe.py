@@ -15,7 +15,7 @@ from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import started_hosts
 from requorum.hosts.facts.without_member import EMPTIED, EmptiedHost, HostWithoutMember
-from requorum.hosts.launchers.facts.observed import ObservedSource, launcher_of
+from requorum.hosts.launchers.facts.observed import describe_origins, launcher_of
 from requorum.run.unknown import UnreachableHost
 
 
@@ -38,9 +38,8 @@ def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], .
         ("health", "serves linearizable reads" if facts.api.is_healthy else "does not serve linearizable reads"),
         ("data", f"{facts.conf.data_dir}, {facts.machine.data_used} bytes used, {facts.machine.data_free} free"),
     ]
-    if isinstance(source := facts.conf.source, ObservedSource):
-        gaps = "" if source.is_whole else "; the settings that these do not show are unknown"
-        rows.append(("settings from", f"{source.origins}{gaps}"))
+    if origins := describe_origins(facts.conf):
+        rows.append(("settings from", origins))
     if facts.api.members:
         rows.append(("member list", ", ".join(f"{m.hex_id} {m.name}" for m in facts.api.members.members)))
     rows += [("endpoint health", line) for line in facts.api.health]

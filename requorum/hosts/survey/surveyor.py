@@ -45,7 +45,7 @@ from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.containers import pod
 from requorum.hosts.launchers.containers.docker import project_of
 from requorum.hosts.launchers.containers.mounts import remapped_directories
-from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.launchers.discovery.discover import Hints, can_help_peers
 from requorum.hosts.launchers.discovery.emptied import EmptiedError, discover_unless_emptied
 from requorum.hosts.launchers.discovery.observation import find_strangers
 from requorum.hosts.launchers.facts import compose_settings, preamble
@@ -242,7 +242,7 @@ class Surveyor:
     def add_peers(self, hosts: Iterable[Attempt]) -> None:
         """Keep the settings that can help to discover another host."""
         for facts in hosts:
-            if isinstance(facts, HostFacts) and (project_of(facts.conf) or launcher_of(facts.conf)):
+            if isinstance(facts, HostFacts) and can_help_peers(facts.conf):
                 self._peers[facts.name] = facts.conf
 
     def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:

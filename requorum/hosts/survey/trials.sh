@@ -3,7 +3,7 @@
 #
 # Arguments: WORKSPACE TOOLS VERSION [ENGINE]
 # WORKSPACE is a template for mktemp in the backup directory. ENGINE is given if etcd runs from an image.
-# It needs runtimes/tools_directory.sh, the functions of facts/deployment/runtime.py, `is_dormant` and `start_sandbox`.
+# It needs runtimes/tools_directory.sh, the functions of hosts/launchers/facts/runtime.py, `is_dormant` and `start_sandbox`.
 
 template=$1
 tools=$2

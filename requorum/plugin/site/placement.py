@@ -62,7 +62,7 @@ class Shipped:
         elif is_plain(function):
             number = min(step.number for step in self.steps.values()) + 0.5  # the first step only checks the verdict
         else:
-            raise SiteError('@step needs a place: before="NAME", after="NAME" or a number such as 41.5.')
+            raise SiteError('@step needs a place: before="NAME", after="NAME" or a number such as 41.45.')
         return Step(
             number,
             _title(function, declared.title),
@@ -76,7 +76,7 @@ class Shipped:
 
     def _checked_number(self, number: object) -> float:
         if isinstance(number, bool) or not isinstance(number, (int, float)) or not 0 < number < math.inf:
-            raise SiteError(f"The number of a step must be positive, such as 41.5. Found: {number!r}.")
+            raise SiteError(f"The number of a step must be positive, such as 41.45. Found: {number!r}.")
         for name, step in self.steps.items():
             if step.number == number and not self.are_checks:  # the order of checks has no consequence
                 raise SiteError(f'Step {step.number} is test_{name}. Use before="{name}" or after="{name}".')

@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# shellcheck shell=bash disable=SC2154  # The variables come from hosts/launchers/facts/preamble.py.
 # Reach a member whose container publishes no client port. Only such a member has `etcd_inner_data_dir`.
 
 # Set `container_pid` to a process in the member's container.

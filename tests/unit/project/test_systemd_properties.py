@@ -102,7 +102,7 @@ def test_every_command_works_with_systemd_219():
 
 
 def test_the_release_that_failed_on_rhel_7_is_rejected(tmp_path):
-    path = "requorum/hosts/launchers/facts/service.py"
+    path = "requorum/facts/machine/service.py"
     assert unhandled((check_out(FOURTH, tmp_path, path) / path).read_text(encoding="utf-8")) == {"BindPaths"}
 
 

@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# shellcheck shell=bash disable=SC2154  # The variables come from hosts/launchers/facts/preamble.py.
 # Tell another application's etcd from the member, by the settings of its process. No function starts a program.
 
 read_settings() {  # sets `settings` to the arguments and variables of process $1 (/proc/PID), or to its YAML file

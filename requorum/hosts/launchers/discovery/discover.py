@@ -10,7 +10,7 @@ from requorum.common.problems import Problem
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig, Launch, host_path
-from requorum.hosts.launchers.containers.docker import DOCKER, Container
+from requorum.hosts.launchers.containers.docker import DOCKER, Container, project_of
 from requorum.hosts.launchers.discovery import launchers
 from requorum.hosts.launchers.discovery.observation import observe, recorded_launcher
 from requorum.hosts.launchers.facts import (
@@ -102,6 +102,11 @@ def discover(
         return deployment
     _refuse(_with_files(name, remote, found, lambda known: _check_paths(name, known, conf)))
     return replace(deployment, neighbour_data=find_neighbour_data(found, conf))
+
+
+def can_help_peers(conf: EtcdConfig) -> bool:
+    """Return whether `discover` can use these settings for another host, which shows too little of its own."""
+    return bool(project_of(conf) or launcher_of(conf))
 
 
 def _check_paths(name: str, found: Discovered, conf: EtcdConfig) -> Problem | None:

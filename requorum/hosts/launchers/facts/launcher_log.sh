@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# shellcheck shell=bash disable=SC2154  # The variables come from hosts/launchers/facts/preamble.py.
 # Read the log of a member whose data alone is changed. It needs `docker_is_up`.
 
 exit_at_fence='member and proxy directories|/proxy(/\.touch)?: not a directory|v2 http proxy has'

@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# shellcheck shell=bash disable=SC2154  # The variables come from hosts/launchers/facts/preamble.py.
 # Print the state of a member whose data alone is changed, as `systemctl show` would. Only the process counts.
 
 launcher_state() {

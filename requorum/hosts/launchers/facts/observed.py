@@ -143,3 +143,13 @@ def launcher_of(conf: EtcdConfig | None) -> Launcher | None:
     if conf is not None and isinstance(conf.source, ObservedSource):
         return conf.source.launcher
     return None
+
+
+def describe_origins(conf: EtcdConfig) -> str:
+    """Return where a member's settings were observed; empty if they were read from its definition."""
+    source = conf.source
+    if not isinstance(source, ObservedSource):
+        return ""
+    if source.is_whole:
+        return source.origins
+    return f"{source.origins}; the settings that these do not show are unknown"

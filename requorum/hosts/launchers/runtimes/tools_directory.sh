@@ -4,7 +4,7 @@
 # Invariant: callers use one path. If programs cannot run there, as on a noexec /var, it is a link to another directory.
 # The link is created first and removed last, so an interrupted run leaves nothing that the next one cannot find.
 #
-# It needs `beside_etcd` from facts/deployment/runtime.py.
+# It needs `beside_etcd` from hosts/launchers/facts/runtime.py.
 
 other_places=(/usr/local/lib /opt /usr/lib /srv /root /run)
 

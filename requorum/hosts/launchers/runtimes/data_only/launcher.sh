@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# shellcheck shell=bash disable=SC2154  # The variables come from hosts/launchers/facts/preamble.py.
 # Stop and start etcd through its launcher. A command is judged by its effect on etcd, and not by its exit code.
 #
 # It needs barrier.sh, `is_own_etcd`, `etcd_lives`, `has_open` and `close_stalled`, and the variables `fence_text` and `deletion_note`.

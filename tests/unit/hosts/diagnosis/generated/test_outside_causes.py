@@ -16,7 +16,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.etcd.storage.data_dir import Crash, Trial
 from requorum.hosts.diagnosis.verdict import restart
-from tests.unit.hosts.diagnosis.generated import fakes, journals, properties
+from tests.unit.hosts.diagnosis.generated import fakes, journals, outside_states, properties
 from tests.unit.hosts.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.hosts.diagnosis.generated.fakes import name_of
 from tests.unit.hosts.diagnosis.generated.model import CAUSES, CIRCUMSTANCES, World
@@ -163,6 +163,7 @@ def _remember_forever(monkeypatch):
 def test_each_property_can_fail(break_product, find_violations, fault, state, monkeypatch):
     break_product(monkeypatch)
     monkeypatch.setitem(globals(), "recover", recover.__wrapped__)
-    monkeypatch.setattr(properties, "recover", recover)
+    for module in (outside_states, properties):
+        monkeypatch.setattr(module, "recover", recover)
     with pytest.raises(AssertionError, match=fault):
         check(find_violations, state)
