@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from functools import cache
 from pathlib import Path
 
 _PACKAGE = Path(__file__).resolve().parents[1]
@@ -27,12 +26,6 @@ def has_steps(file: str) -> bool:
 def has_step_function(name: str) -> bool:
     definition = f"def {name}(".encode()
     return any(definition in file.read_bytes() for file in (ROOT / "runbook").glob("test_*.py"))
-
-
-@cache
-def shell_script(path: str) -> str:
-    """Return the source of one of the library's shell scripts, given its path below the package."""
-    return (_PACKAGE / path).read_text(encoding="utf-8")
 
 
 def cache_directory() -> Path:

@@ -11,8 +11,8 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum.common.bundle import shell_script
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.shell import shell_script
 from requorum.common.threads import read_each
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.responses import Api, parse_list, parse_status

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 
 SYNC_PROGRAM = """bash --norc -c 'sync "$@"' sync"""
 """Use this in place of `sync` after `xargs` or `find -exec`, which cannot call a shell function."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.machine.process import IS_RUNNING

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.remote.probes.names import NAMES
 

@@ -10,9 +10,9 @@ import shlex
 from collections import defaultdict
 from pathlib import PurePosixPath
 
-from requorum.common.bundle import shell_script
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
+from requorum.common.shell import shell_script
 from requorum.common.wording import lines
 from requorum.hosts.changes import sandbox
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox

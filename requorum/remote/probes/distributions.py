@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 
 
 @dataclass(frozen=True)

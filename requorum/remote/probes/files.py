@@ -6,7 +6,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 
 PRINT_CONTENT = shell_script("remote/probes/files.sh")
 """Shell: `print_content NAME [PATH]` prints the line that `parse_files` reads."""

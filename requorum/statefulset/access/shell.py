@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 
-from requorum.common import bundle
+from requorum.common.shell import shell_script
 from requorum.common.threads import start_daemon
 from requorum.common.wording import lines
 from requorum.remote import RemoteError, Result
@@ -36,7 +36,7 @@ _MAX_LINE = 1 << 16
 
 def load_script(name: str) -> str:
     """Return a script without its comments, because kubectl may send it in a URL."""
-    source = bundle.shell_script(f"statefulset/scripts/{name}").splitlines()
+    source = shell_script(f"statefulset/scripts/{name}").splitlines()
     return "\n".join(line.strip() for line in source if not line.lstrip().startswith("#"))
 
 

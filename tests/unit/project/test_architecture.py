@@ -248,10 +248,11 @@ def test_only_detection_and_the_runtimes_ask_which_runtime_a_host_has() -> None:
     assert sorted(found) == []
 
 
-def test_only_detection_and_the_runtimes_branch_on_the_runtime_in_the_shell() -> None:
-    branch = re.compile(r"\$profile\b|\$kind [!=]+ (service|container|static-pod)")
-    found = {str(path.relative_to(PROJECT)) for path in files("requorum") if branch.search(path.read_text("utf-8"))}
-    assert {name for name in found - DETECTION if not name.startswith("requorum/hosts/launchers/runtimes/")} == set()
+def test_only_the_folder_of_launchers_branches_on_the_runtime_in_the_shell() -> None:
+    branch = re.compile(r"\$profile\b|\$kind\"? [!=]+ (service|container|static-pod)")
+    paths = [*files("requorum"), *(PROJECT / "requorum").rglob("*.sh")]
+    branching = {path.relative_to(PROJECT).parts[:3] for path in paths if branch.search(path.read_text("utf-8"))}
+    assert branching == {("requorum", "hosts", "launchers")}
 
 
 def test_every_imported_distribution_is_declared() -> None:

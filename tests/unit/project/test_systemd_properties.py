@@ -13,6 +13,7 @@ from importlib import import_module
 import pytest
 
 from lab import rhel7, standins
+from requorum.common.shell import shell_script
 from tests.releases import FOURTH, PROJECT, check_out
 
 KNOWN = frozenset(standins.text(f"rhel7/{rhel7.PROPERTIES}").split())
@@ -80,14 +81,12 @@ def unhandled(source, names=None):
         if isinstance(node, ast.Assign):
             with suppress(ValueError):
                 constants[ast.unparse(node.targets[0])] = ast.literal_eval(node.value)
-    return {
-        name
-        for written in texts(tree, names or constants)
-        for text in [written.replace("\\\n", " ")]
-        for show in _SHOW.finditer(text)
-        if not is_handled(text, show)
-        for name in missing_in(show[0])
-    }
+    return set().union(*map(unhandled_in_script, texts(tree, names or constants)))
+
+
+def unhandled_in_script(script):
+    text = script.replace("\\\n", " ")
+    return {name for show in _SHOW.finditer(text) if not is_handled(text, show) for name in missing_in(show[0])}
 
 
 def test_every_command_works_with_systemd_219():
@@ -97,7 +96,9 @@ def test_every_command_works_with_systemd_219():
             parts = path.relative_to(PROJECT).with_suffix("").parts
             names = vars(import_module(".".join(parts))) if parts[0] == "requorum" else None
             found["/".join(parts)] = unhandled(source, names)
-    assert "requorum/hosts/launchers/facts/service" in found
+    for path in (PROJECT / "requorum").rglob("*.sh"):
+        found[str(path.relative_to(PROJECT))] = unhandled_in_script(shell_script(str(path)))
+    assert "requorum/k3s/server.sh" in found
     assert {path: names for path, names in found.items() if names} == {}
 
 

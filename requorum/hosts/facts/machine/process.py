@@ -6,8 +6,8 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from requorum.common.bundle import shell_script
 from requorum.common.parsing.secrets import redact_arguments, redact_assignment
+from requorum.common.shell import shell_script
 from requorum.etcd.config.model import FORCE_FLAG as FORCE_FLAG
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.etcd.config.values import is_true, parse_flags

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.network import peers

@@ -7,8 +7,8 @@ import shlex
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
-from requorum.common.bundle import shell_script
 from requorum.common.parsing.backup_names import ASIDE_PREFIX, BACKUP_PREFIX, BACKUP_STEM
+from requorum.common.shell import shell_script
 from requorum.hosts.facts.machine import requirements
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.machine.process import IS_RUNNING

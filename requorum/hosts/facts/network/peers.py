@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum
 from urllib.parse import urlsplit
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.etcd.config.model import EtcdConfig, is_url
 from requorum.hosts.facts.shell import VALID
 from requorum.remote.probes.names import NAMES

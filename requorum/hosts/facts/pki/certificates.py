@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import re
 
-from requorum.common import bundle
+from requorum.common.shell import shell_script
 from requorum.etcd.tls.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.network import peers
@@ -22,7 +22,7 @@ _SETTINGS = [setting for pair in (*PAIRS.values(), *OUTGOING.values()) for setti
 _VARIABLES = {variable_of(setting).upper(): setting for setting in _SETTINGS}
 """The setting behind each variable that COMMAND prints."""
 
-LOADED = f"{CTL}{IS_RUNNING}load_ask() {{\n{peers.ASK}}}\n{bundle.shell_script('hosts/facts/pki/loaded.sh')}"
+LOADED = f"{CTL}{IS_RUNNING}load_ask() {{\n{peers.ASK}}}\n{shell_script('hosts/facts/pki/loaded.sh')}"
 """Shell: prints the kinds whose files the running etcd has not loaded."""
 
 COMMAND = (

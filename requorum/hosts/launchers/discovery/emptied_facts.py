@@ -12,7 +12,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.machine.nearby_data import SECONDS

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.etcd.config import command as parsed
 from requorum.etcd.config import start_journal, start_log
 from requorum.etcd.config.command import Command, Files, build_command

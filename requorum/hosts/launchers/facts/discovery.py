@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from requorum.common.bundle import shell_script
 from requorum.common.parsing.unit_state import read_file_state
+from requorum.common.shell import shell_script
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.env_file import PATH

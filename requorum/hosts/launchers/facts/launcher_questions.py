@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.hosts.launchers.containers import docker
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts.container_engine import FUNCTIONS

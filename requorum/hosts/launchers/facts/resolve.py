@@ -12,10 +12,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from requorum.common.bundle import shell_script
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Evidence, Problem
+from requorum.common.shell import shell_script
 from requorum.etcd.config import env_file
 from requorum.etcd.config.command import UnfollowedError
 from requorum.etcd.config.compose.project import Project

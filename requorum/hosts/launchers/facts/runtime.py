@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 from requorum.etcd.config.manifest import UNFORCE_SED
 from requorum.hosts.launchers.containers import docker as containers

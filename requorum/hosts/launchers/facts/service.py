@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
-from requorum.common.bundle import shell_script
 from requorum.common.parsing.secrets import redact_arguments
 from requorum.common.parsing.unit_state import read_file_state
 from requorum.common.parsing.urls import HIDDEN
+from requorum.common.shell import shell_script
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.etcd.config.values import FALSE_SPELLINGS, FORCE_MENTIONED, FORCE_TURNED_OFF

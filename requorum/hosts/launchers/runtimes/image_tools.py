@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.launchers.containers.docker import START_ALONE
 from requorum.hosts.launchers.facts.image_files import IMAGE_FILES

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import cached_property
 
-from requorum.common.bundle import shell_script
 from requorum.common.problems import Problem
+from requorum.common.shell import shell_script
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
 from requorum.etcd.config.shell import SHELLS

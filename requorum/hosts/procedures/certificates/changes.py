@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum.common import bundle
+from requorum.common.shell import shell_script
 from requorum.hosts.changes.base import LABELLED, UNFINISHED, ScriptChange, quote
 from requorum.hosts.diagnosis.preflight.certificate_contents import DEFAULT_KEY
 from requorum.hosts.facts.host import HostFacts
@@ -283,7 +283,7 @@ class InstallCertificates(ScriptChange):
         return f"""umask 077{IS_SIGNED}
 is_labelled() {{ {LABELLED}; }}
 set -- {shlex.join([FOLDER, self.aside, self.owner, UNFINISHED])}
-{bundle.shell_script("hosts/procedures/certificates/install.sh")}
+{shell_script("hosts/procedures/certificates/install.sh")}
 {for_each("verify", self.proofs)}
 rm -f {FOLDER}/staged-* {TARGETS}.new
 {for_each("stage", self.files)}

@@ -28,7 +28,7 @@ UNKNOWN = {
 def test_no_command_needs_a_newer_host(pattern: str) -> None:
     lines = [
         f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
-        for path in sorted(ROOT.rglob("*.py"))
+        for path in sorted([*ROOT.rglob("*.py"), *ROOT.rglob("*.sh")])
         for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), start=1)
         if re.search(pattern, line.replace("{{", "{").replace("}}", "}"))  # as an f-string writes them
     ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from tests.real_etcd.issuing import NEW_KEY, issue
 from tests.unit.local_shell import LocalShell
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.common.bundle import shell_script
+from requorum.common.shell import shell_script
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.restore import STAGING_PREFIX
 
