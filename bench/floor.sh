@@ -12,6 +12,7 @@ work=$(dirname "$config")
 
 phase() { printf '%s %s\n' "$EPOCHREALTIME" "$*"; }
 
+# shellcheck disable=SC2016  # The host expands this script.
 functions='ctl() {
   ETCDCTL_API=3 etcdctl --endpoints="$ETCD_ADVERTISE_CLIENT_URLS" --cacert="$ETCD_TRUSTED_CA_FILE" \
     --cert="$ETCD_PEER_CERT_FILE" --key="$ETCD_PEER_KEY_FILE" "$@"
@@ -37,6 +38,7 @@ on() { ssh -F "$config" "$1" bash -euo pipefail -s <<< "$functions"$'\n'"$2"; }
 phase "$backup on $survivor, stop and empty the others"
 jobs=()
 for joiner; do
+  # shellcheck disable=SC2016  # The host expands this script.
   on "$joiner" 'systemctl stop etcd
 rm -Rf "${ETCD_DATA_DIR:?}"/*
 echo "$ETCD_NAME --peer-urls=$ETCD_INITIAL_ADVERTISE_PEER_URLS"' > "$work/$joiner" &
@@ -45,6 +47,7 @@ done
 if [ "$backup" = snapshot ]; then
   on "$survivor" 'mkdir -p /backup; ctl --command-timeout=1h snapshot save /backup/snapshot.db >&2'
 else
+  # shellcheck disable=SC2016  # The host expands this script.
   on "$survivor" 'mkdir -p /backup; cp "$ETCD_DATA_DIR/member/snap/db" /backup/snapshot.db; sync /backup/snapshot.db'
 fi
 for job in "${jobs[@]}"; do wait "$job"; done
@@ -57,13 +60,15 @@ for joiner; do
 done
 # A former leader whose peers stay off does not exit on SIGTERM, and systemd would wait 90 s before it kills etcd.
 [ $# -gt 0 ] && signal=SIGTERM || signal=SIGKILL
+# shellcheck disable=SC2016  # The host expands this script.
 on "$survivor" 'no_timeout
-printf "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\nKillSignal='$signal'\n" > $drop_in/force.conf
+printf "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\nKillSignal='"$signal"'\n" > $drop_in/force.conf
 systemctl daemon-reload
 systemctl restart etcd'
 for job in "${jobs[@]}"; do wait "$job"; done
 
 phase "restart without --force-new-cluster"
+# shellcheck disable=SC2016  # The host expands this script.
 on "$survivor" 'rm $drop_in/force.conf
 systemctl daemon-reload
 systemctl restart etcd'

@@ -10,6 +10,7 @@ shift 2
 
 phase() { printf '%s %s\n' "$EPOCHREALTIME" "$*"; }
 
+# shellcheck disable=SC2016  # The host expands this script.
 functions='manifests=/etc/kubernetes/manifests pki=/etc/kubernetes/pki/etcd
 ctl() {
   /root/etcdctl --endpoints=https://127.0.0.1:2379 --cacert=$pki/ca.crt \
@@ -86,7 +87,7 @@ END
   added=$(on "$survivor" <<< "until_within_60s ctl member add --learner $own")
   cluster=$(sed -n 's/^ETCD_INITIAL_CLUSTER="\(.*\)"$/\1/p' <<< "$added")
   id=$(sed -n 's/^Member *\([0-9a-f]*\) added.*/\1/p' <<< "$added")
-  [ -n "$cluster" ] && [ -n "$id" ] || { echo "member add printed: $added" >&2; exit 1; }
+  [[ -n $cluster && -n $id ]] || { echo "member add printed: $added" >&2; exit 1; }
 
   phase "start $joiner"
   on "$joiner" <<END

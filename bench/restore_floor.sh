@@ -19,6 +19,7 @@ restore() {
   ssh -F "$config" "$host" 'cat > /var/tmp/snapshot.db' < "$snapshot"
 
   phase snapshot restore
+  # shellcheck disable=SC2016  # The host expands this script.
   on "$host" <<< "token=$token"'
 . /etc/etcd/etcd.conf
 data=${ETCD_DATA_DIR%/}
@@ -30,6 +31,7 @@ ETCDCTL_API=3 etcdctl snapshot restore /var/tmp/snapshot.db --data-dir "$data" -
 chown -R etcd: "$data"'
 
   phase start, until healthy
+  # shellcheck disable=SC2016  # The host expands this script.
   on "$host" <<< '
 . /etc/etcd/etcd.conf
 systemctl start etcd

@@ -9,15 +9,4 @@ if ! command -v shellcheck > /dev/null || ! git rev-parse --git-dir > /dev/null;
     exit 0
 fi
 
-# These scripts are older than this check. Do not add to the list.
-unchecked=(
-    bench/backup_floor.sh
-    bench/floor.sh
-    bench/kubeadm_floor.sh
-    bench/restore_floor.sh
-    bench/undelete_floor.sh
-    lab/standins/etcdctl.sh
-    lab/standins/rhel7/options.sh
-)
-
-git ls-files -z --cached --others --exclude-standard -- .ci/run '*.sh' "${unchecked[@]/#/:!}" | xargs -0 shellcheck
+git ls-files -z --cached --others --exclude-standard -- .ci/run '*.sh' | xargs -0 shellcheck

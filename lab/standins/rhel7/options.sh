@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Shared by the fakes of systemctl and journalctl.
 
 fail() {
