@@ -57,7 +57,7 @@ show_text() {
 
 show_unit() {
     local path paths
-    paths=$(for path in FragmentPath DropInPaths; do systemctl show -p $path -- "$1"; done | cut -d = -f 2-)
+    paths=$({ systemctl show -p FragmentPath -- "$1"; systemctl show -p DropInPaths -- "$1"; } | cut -d = -f 2-)
     answer unit "$paths"
     for path in $paths; do
         show_text "$path" 3

@@ -76,8 +76,8 @@ choose_tools_directory() {  # prints $1 or the directory that it must link to. I
 }
 
 remove_tools_directory() {  # removes $1, and the directory that `create_tools_directory` has linked it to
-    local target
-    if target=$(readlink "$1") && [[ $target == /*/requorum-extracted-"${1##*/}" ]]; then
+    local name=${1##*/} target
+    if target=$(readlink "$1") && [[ $target == /*/requorum-extracted-"$name" ]]; then
         rm -rf --one-file-system -- "$target" || return 1
     fi
     rm -rf --one-file-system -- "$1"

@@ -171,7 +171,7 @@ end_trial() {
 # Succeed if process $1 (/proc/PID) has started behind the barrier, and has lost its parent. A supervisor may signal only
 # the script, whose client then keeps retrying. Its name and arguments need not show what it does.
 is_new_orphan() {
-    local stat fields state parent session started
+    local pid=${1##*/} stat fields state parent session started
     read -r stat 2> /dev/null < "$1/stat" || return 1
     read -ra fields <<< "${stat##*) }"
     state=${fields[0]}
@@ -179,7 +179,7 @@ is_new_orphan() {
     session=${fields[3]}
     started=${fields[19]}
     [[ $parent == 1 && $state != Z ]] || return 1
-    [[ $session != "${1##*/}" ]] || return 1  # A service is a child of systemd too, but leads its session.
+    [[ $session != "$pid" ]] || return 1  # A service is a child of systemd too, but leads its session.
     ((started >= ${barrier_owner#* })) && [[ $1/ns/net -ef /proc/self/ns/net ]]
 }
 
