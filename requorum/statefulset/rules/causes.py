@@ -48,8 +48,10 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
         summary = f"Its node {pod.node} is unreachable: {replica.node_error}"
         remedy = "Bring the node back. Do not force the deletion of the pod, because its etcd may still be running."
         return Problem("node-unreachable", replica.name, summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
-    if problem := _find_claim_cause(survey.target, replica):
-        return problem
+    claim_cause = _find_claim_cause(survey.target, replica)
+    if claim_cause:
+        return claim_cause
+    # The operator may have corrected the template since. The old pod's failure must not block the new one.
     if pod is None or needs_new_pod(survey, replica):
         return None
 
@@ -59,11 +61,15 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
         summary = f"An image of its pod cannot be pulled. {holdup}."
         remedy = "Correct the image or its pull secret in the StatefulSet, and rerun."
         return Problem("image-pull-failed", replica.name, summary, remedy)
-    if not pod.is_running and (problem := _find_lack_of_memory(pod)):
-        return problem
+    lack_of_memory = _find_lack_of_memory(pod)
+    if lack_of_memory and not pod.is_running:
+        return lack_of_memory
     if pod.is_stuck:
         return not_mounted(replica.name, f"Its pod has not started. {holdup}.", lines("Its events say why:", describe))
-    if not pod.is_running and (not pod.last_exit or holdup.reason.startswith("CreateContainer")):
+    if pod.is_running:
+        return None
+    # A container that has exited may have done so because of its data, unless the kubelet cannot even create it now.
+    if not pod.last_exit or holdup.reason.startswith("CreateContainer"):
         summary = f"The container of etcd has not started. {str(holdup) or pod.phase}."
         remedy = lines("Check its init containers, Secrets and ConfigMaps:", describe)
         return Problem("pod-not-started", replica.name, summary, remedy)
@@ -110,14 +116,25 @@ def not_mounted(name: str, summary: str, remedy: str) -> Problem:
 def needs_new_pod(survey: Survey, replica: Replica) -> bool:
     """Return whether a member's pod is absent or out of date, so that its failures say nothing about the next one."""
     pod = replica.pod
-    if pod is None or pod.is_parked or pod.is_terminating or pod.has_ended:
+    if pod is None:
         return True
-    return pod.labels.get(REVISION_LABEL) != survey.workload.revision and replica.status is None
+    # Requorum has stopped this pod by giving it an image that does not exist.
+    if pod.is_parked:
+        return True
+    # The kubelet starts no container of such a pod again.
+    if pod.is_terminating or pod.has_ended:
+        return True
+    # A newer template may correct what keeps etcd from starting, such as its memory limit. An etcd that answers has started.
+    is_outdated = pod.labels.get(REVISION_LABEL) != survey.workload.revision
+    return is_outdated and replica.status is None
 
 
 def find_full_volume(replica: Replica, room: Room | None) -> Problem | None:
     """Return a problem if etcd has failed for lack of space, unless that space is known to be there now."""
-    if not replica.log.is_out_of_space or (room and room.has_space_for(SEGMENT)):
+    if not replica.log.is_out_of_space:
+        return None
+    # The log still has the error after the claim was enlarged. etcd needs room for one more file of its WAL.
+    if room and room.has_space_for(SEGMENT):
         return None
     summary = "Its volume is full, and etcd logs that no space is left."
     if room:
@@ -129,8 +146,10 @@ def find_full_volume(replica: Replica, room: Room | None) -> Problem | None:
 def find_data_fault(replica: Replica, volume: Volume, cluster: MemberList, *, has_writes: bool) -> str:
     """Return why a member cannot take part with its data, as a sentence; empty if it can.
 
-    `has_writes` says that the cluster has some. A volume without any may then have forgotten its votes.
+    `has_writes` says whether clients have written to the cluster.
     """
+    # An emptied member has forgotten its votes, and could elect one that is behind. A volume without writes is intact
+    # only if the cluster has none either, and if the volume still has the WAL with its member's ID.
     if not volume.has_writes and (has_writes or not volume.member_id):
         return "Its volume has no data."
     if volume.damage:
@@ -140,10 +159,12 @@ def find_data_fault(replica: Replica, volume: Volume, cluster: MemberList, *, ha
     listed = next((member for member in cluster.members if member.id == volume.member_id), None)
     if listed is None:
         return f"Its member {volume.member_id:x} has been removed from the cluster."
+    # A copy of another pod's volume would run under that pod's member ID.
     if not replica.is_listed_as(listed):
         return f"Its data belongs to the member {member_name(listed)}."
     if listed.is_learner:
         return "It is a learner that was never promoted."
+    # etcd can fail on data in which Requorum's readers find no damage.
     if replica.log.crash:
         return f"etcd exits because of its data: {replica.log.crash}"
     return volume.leftover
@@ -157,10 +178,13 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
         return Problem("member-stopped", replica.name, summary, advise_plan())
     if replica.obstacle:
         return explain_obstacle(survey.target, replica.name, replica.obstacle, replica.error)
-    if replica.status is None and (problem := _find_lack_of_memory(pod)):
-        return problem
-    if replica.status is None and is_killed_by_probe(replica):
-        return _explain_probe(survey, replica, pod)
+    # How the last container ended is no explanation if the present one answers.
+    if replica.status is None:
+        lack_of_memory = _find_lack_of_memory(pod)
+        if lack_of_memory:
+            return lack_of_memory
+        if is_killed_by_probe(replica):
+            return _explain_probe(survey, replica, pod)
 
     quoted = map(command, replica.log.errors[-2:] if pod.is_running else replica.log.exit_errors)
     logs = survey.target.command("logs", pod.name, "-c", pod.container["name"])
@@ -174,6 +198,7 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
 
 
 def _explain_probe(survey: Survey, replica: Replica, pod: Pod) -> Problem:
+    """Name the state of etcd that has failed a probe. The probe itself is blamed only if the log shows no such state."""
     summary = (
         f"Its container was stopped by a signal, and has restarted {plural(pod.restarts, 'time')}. "
         f"The kubelet does that when the {' or '.join(list_killing_probes(pod.container))} probe fails."

@@ -35,11 +35,13 @@ def check_certificates_fit(survey: Survey, volumes: Mapping[str, Volume]) -> lis
     for replica in survey.failed:
         if replica.name in files:
             problems += _check_member(replica, files[replica.name], authorities)
+    # One file can be both the server's and the peer's certificate, and its fault is reported once.
     return list(dict.fromkeys(replace(problem, remedy=_CORRECT) for problem in problems))
 
 
 def _check_member(replica: Replica, files: Certificates, authorities: Sequence[x509.Certificate]) -> Iterator[Problem]:
     name = replica.name
+    # A running container may have got past an error that is still in its log.
     if not replica.is_running and any(_KEY_MISMATCH in error for error in replica.log.errors):
         yield Problem("certificate-key-mismatch", name, "etcd has exited because a key does not match its certificate.")
 
@@ -53,10 +55,15 @@ def _check_member(replica: Replica, files: Certificates, authorities: Sequence[x
     if not file or not chain:
         return
     settings = replica.settings
+    # etcd also presents this certificate when it connects to a peer, unless it has a separate one for that.
     is_also_client = settings.verifies_peers and not settings.written("peer-client-cert-file")
     hosts = []
     if settings.peer_host and names_in(chain[0]):  # Without a SAN, an etcd built with an old Go accepts the CN.
         hosts.append(settings.peer_host.rstrip("."))
     yield from check_purpose(name, file.path, chain[0], _PEER.usages if is_also_client else _SERVER.usages, hosts)
-    if authorities and chain[0] not in authorities and not trusted_by(chain, authorities):
+    if not authorities:  # Without a CA file, nothing shows whom the peers trust.
+        return
+    if chain[0] in authorities:  # A certificate that is itself in the CA file needs no signer.
+        return
+    if not trusted_by(chain, authorities):
         yield Problem("certificate-untrusted", name, f"{file.path} is not signed by a CA in `{_PEER.ca}`.")

@@ -13,6 +13,7 @@ def check_clocks(offsets: Mapping[str, ClockOffset]) -> list[Problem]:
     """Return a problem if two clocks are certain to differ by more than those of hosts may."""
     if not offsets:
         return []
+    # Reading a clock takes time, so each offset is a range. Only the gap between two ranges is certain.
     ahead = max(offsets, key=lambda name: offsets[name].least)
     behind = min(offsets, key=lambda name: offsets[name].most)
     skew = offsets[ahead].least - offsets[behind].most

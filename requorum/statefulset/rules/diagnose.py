@@ -1,4 +1,8 @@
-"""Give the verdict on a StatefulSet."""
+"""Give the verdict on a StatefulSet.
+
+`_plan` chooses the work. It resumes a rebuild that has begun to install its data, leaves a healthy cluster alone, and
+otherwise asks `repair` and then `outage`. Any rule can end the diagnosis by raising RefusalError.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,7 @@ from requorum.statefulset.rules.misplaced import check_left_behind, describe_lef
 from requorum.statefulset.rules.names import check_dns, plan_names
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.quota import is_full
+from requorum.statefulset.rules.rebuild import find_begun_rebuild
 from requorum.statefulset.rules.repair import plan_repair
 from requorum.statefulset.rules.rollout import check_staged_image
 from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum, check_storage
@@ -48,51 +53,75 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
         problems = list(refusal.problems)
         diagnosis = replace(_describe_state(survey), settling=refusal.may_pass)
 
+    # Plan again as if the advised flags were given. Otherwise the operator would learn of only one flag in each run.
     asked = UNDECIDED
-    while (wanted := add_decisions(asked, problems)) != asked:
+    wanted = add_decisions(asked, problems)
+    while wanted != asked:
         asked = wanted
         try:
             _plan(survey, decisions | asked, inspector, run)
         except RefusalError as later:
             problems += [problem for problem in later.problems if problem.decisions and problem not in problems]
+        wanted = add_decisions(asked, problems)
+
     refused = diagnosis.refused(problems)
-    if any(problem.code in ("replay-would-lose-data", "no-usable-data") for problem in problems) and not survey.serving:
+    needs_rebuild = any(problem.code in ("replay-would-lose-data", "no-usable-data") for problem in problems)
+    if needs_rebuild and not survey.serving:
+        # A member that has yet to be declared lost may come back with its data.
         refused = replace(refused, verdict=Verdict.UNPROVEN if asked.lost else Verdict.LOST)
-    return replace(refused, advice=(*refused.advice, *filter(None, [Outlook(asked, (), ()).advice(mode)])))
+    advice = Outlook(asked, (), ()).advice(mode)
+    if advice:
+        refused = replace(refused, advice=(*refused.advice, advice))
+    return refused
 
 
 def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) -> Work:
+    """Return the mildest work that gives a healthy cluster with the requested data. Raises RefusalError."""
+    # A refused login or a failed exec looks like an outage, although the cluster may be serving.
     if not survey.serving:
         _require_asked(survey, decisions, inspector)
     request = inspector.identify_request()
     rebuild = survey.rebuild
+    # The old data has been moved aside, so the marker decides instead of the volumes.
     if rebuild and _is_half_installed(survey, rebuild):
         return _resume(survey, rebuild, request, decisions)
+    # The operator repeats the command to resume it, which must not restore the snapshot a second time.
     if request and _is_restored_already(survey, request):
         request = ""
     if not (request or decisions.replace or find_faults(survey)):
+        # Pods whose data directory has changed form an empty cluster, which looks healthy.
         refuse_if(check_left_behind(survey, inspector))
         return Work(kept=names_of(survey.serving), warnings=tuple(describe_left_behind(survey, inspector)))
 
     refuse_if([*check_owner(survey.workload), *check_settings(survey)])
-    is_stopping = rebuild is not None and rebuild.stage == "stopping"
-    if rebuild and is_stopping and rebuild.request and not request:
+    begun = find_begun_rebuild(survey)
+    # Without its snapshot, an interrupted restore would turn into a salvage of the data that it was to replace.
+    if begun and begun.request and not request:
         remedy = lines("Repeat the command that began it, or roll it back:", command(invocation.command("abort")))
         raise RefusalError([Problem("restore-unfinished", "", "A restore has begun, and has not finished.", remedy)])
     work = None
-    if survey.serving and not request and not is_stopping:
+    # A restore or a begun rebuild goes ahead even if the members still serve.
+    if survey.serving and not request and not begun:
         work = plan_repair(survey, decisions, inspector)
     if work is None:
         _require_asked(survey, decisions, inspector)
         work = plan_outage(survey, decisions, inspector, request, run)
+    # A member that is replaced need not answer, but the run has to verify those that it keeps.
     refuse_if(check_asked(survey, among=work.kept), may_pass=True)
-    if work.rebuild and work.forecast:
-        replica = survey.replicas[work.rebuild.pods[0]]
-        users = work.forecast.users
-        login = inspector.login(replica.name, with_password=users is not None)
-        refuse_if(check_restored_login(login, replica.settings, users, is_predicted=not work.forecast.sha256))
+    _require_login_after_rebuild(survey, work, inspector)
     refuse_if(check_staged_image(survey, work.restarted))
+    # A rebuild whose members have all started stays part of the work, so that its last steps are run.
     return replace(work, rebuild=work.rebuild or rebuild)
+
+
+def _require_login_after_rebuild(survey: Survey, work: Work, inspector: Inspector) -> None:
+    """Raise RefusalError if a rebuild would end with a cluster that Requorum cannot query."""
+    if work.rebuild is None or work.forecast is None:
+        return
+    replica = survey.replicas[work.rebuild.pods[0]]
+    users = work.forecast.users
+    login = inspector.login(replica.name, with_password=users is not None)
+    refuse_if(check_restored_login(login, replica.settings, users, is_predicted=not work.forecast.sha256))
 
 
 def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -> None:
@@ -100,21 +129,24 @@ def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -
 
     A member that is declared lost need not answer if its node runs neither a command nor a new pod.
     """
-    if rejecting := [replica for replica in survey.unasked if replica.obstacle is Obstacle.TLS]:
+    rejecting = [replica for replica in survey.unasked if replica.obstacle is Obstacle.TLS]
+    if rejecting:
+        # This raises for a faulty certificate, which tells the operator more than a failed connection does.
         examine_members(survey, rejecting, decisions, inspector)
     without_exec = names_of(replica for replica in survey.unasked if replica.obstacle is Obstacle.EXEC)
     lost: tuple[str, ...] = ()
-    if declared := [survey.replicas[name] for name in without_exec if Consent(decisions).is_lost(name)]:
+    declared = [survey.replicas[name] for name in without_exec if Consent(decisions).is_lost(name)]
+    if declared:
         lost = examine_members(survey, declared, decisions, inspector).lost
 
     problems = []
     for problem in check_asked(survey):
         if problem.host in lost:
             continue
-        may_be_lost = problem.host in without_exec and len(without_exec) < len(survey.replicas)
-        problems.append(
-            _advise_on_lost(survey.replicas[problem.host], problem, decisions, inspector) if may_be_lost else problem
-        )
+        # If exec fails in every pod, nothing shows that this member's own node is at fault.
+        if problem.host in without_exec and len(without_exec) < len(survey.replicas):
+            problem = _advise_on_lost(survey.replicas[problem.host], problem, decisions, inspector)
+        problems.append(problem)
     may_pass = all(replica.obstacle and replica.obstacle.may_pass for replica in survey.unasked)
     refuse_if(problems, may_pass=may_pass)
 
@@ -134,13 +166,16 @@ def _advise_on_lost(replica: Replica, problem: Problem, decisions: Decisions, in
 
 
 def _is_half_installed(survey: Survey, rebuild: Rebuild) -> bool:
+    """Return whether a rebuild has begun to exchange the data, and has not yet given every member its pod."""
     if rebuild.stage == "starting":
+        # Once all pods exist, they are judged like any others, so that the reason of a failure is found.
         return any(survey.replicas[name].pod is None for name in rebuild.pods)
     return rebuild.stage != "stopping"
 
 
 def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions) -> Work:
     """Return the rest of a rebuild whose snapshot is on the volumes."""
+    # Some volumes may have their old files back. Old and restored members must not serve together.
     if rebuild.stage == "aborting":
         remedy = lines("Finish it:", command(invocation.command("abort")))
         raise RefusalError([Problem("abort-incomplete", "", "A rollback has begun, and has not finished.", remedy)])
@@ -149,24 +184,25 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions
         raise RefusalError([Problem("restore-other-snapshot", "", "A rebuild from other data is unfinished.", remedy)])
     refuse_if(check_start_without_quorum(survey))
     restored = [name for name in rebuild.pods if not Consent(decisions).is_lost(name)]
+    # The restored data already lists all of the rebuild's pods as voters.
     if len(restored) < quorum_of(len(rebuild.pods)):
         summary = "Without the pods that are declared lost, the restored cluster has no quorum."
         raise RefusalError(
             [Problem("restore-host-missing", "", summary, "Bring their nodes back, and rerun without `--lost`.")]
         )
     present = {*restored, *(replacement.pod for replacement in survey.replacements)}
-    start = tuple(name for name in restored if rebuild.stage == "installing" or not survey.replicas[name].is_running)
-    cluster_id = rebuild.restored.cluster_id if rebuild.restored else ""
-    joined = []
-    for replica in survey.serving:
-        if replica.name not in rebuild.pods and replica.status and f"{replica.status.cluster_id:x}" == cluster_id:
-            joined.append(replica.name)
-    settings = survey.replicas[rebuild.pods[0]].settings
+    start = tuple(restored)
+    if rebuild.stage != "installing":  # A restored member that already runs is not stopped again.
+        start = tuple(name for name in restored if not survey.replicas[name].is_running)
+    joined = _list_joined(survey, rebuild)
+    frees_space = False
+    if rebuild.restored:
+        settings = survey.replicas[rebuild.pods[0]].settings
+        frees_space = is_full(rebuild.restored.size, settings, had_alarm=survey.has_alarm(NOSPACE))
     work = Work(
         rebuild=rebuild,
         start=start,
-        frees_space=rebuild.restored is not None
-        and is_full(rebuild.restored.size, settings, had_alarm=survey.has_alarm(NOSPACE)),
+        frees_space=frees_space,
         replacements=tuple(late for late in survey.replacements if late.pod not in joined),
         kept=(*restored, *joined),
         lost=tuple(name for name in survey.replicas if name not in present),
@@ -174,10 +210,25 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions
     return fence_after_rebuild(survey, work)
 
 
+def _list_joined(survey: Survey, rebuild: Rebuild) -> list[str]:
+    """Return the pods that did not get the snapshot, and have joined the restored cluster since."""
+    if rebuild.restored is None:
+        return []
+    joined = []
+    for replica in survey.serving:
+        if replica.name in rebuild.pods:
+            continue
+        # It is not enough that the pod serves, because it may serve another cluster.
+        if replica.status and f"{replica.status.cluster_id:x}" == rebuild.restored.cluster_id:
+            joined.append(replica.name)
+    return joined
+
+
 def _is_restored_already(survey: Survey, request: str) -> bool:
     """Return whether the cluster comes from this request. Raises RefusalError if clients have written to it since."""
     if survey.rebuild:
         return survey.rebuild.stage == "starting" and survey.rebuild.request == request
+    # A finished restore has no marker, but leaves this annotation. It counts only for the cluster that it has made.
     record, _, revision = survey.workload.annotations.get(LAST_RESTORE, "").rpartition(" at revision ")
     if record != describe_restore(request, f"{survey.members.cluster_id:x}"):
         return False
@@ -201,8 +252,17 @@ def _describe_state(survey: Survey) -> Diagnosis:
         return Diagnosis(
             Verdict.UNPROVEN, (f"Too few members serve for a quorum, even with {names}, which Requorum cannot ask.",)
         )
-    if len(survey.histories) != 1:
-        return Diagnosis(Verdict.UNPROVEN, () if serving else ("No member serves a linearizable read.",))
+    if not serving:
+        return Diagnosis(Verdict.UNPROVEN, ("No member serves a linearizable read.",))
+    # The members serve different data, and their answers do not show which is the real one.
+    if len(survey.histories) > 1:
+        return Diagnosis(Verdict.UNPROVEN, ())
+    return _describe_quorum(survey)
+
+
+def _describe_quorum(survey: Survey) -> Diagnosis:
+    """Return the verdict on a cluster whose serving members agree."""
+    serving = names_of(survey.serving)
     proof: list[str] = [Routine(f"These members serve linearizable reads of the same data: {', '.join(serving)}.")]
     if survey.lacks_hashes:
         proof = [
@@ -210,7 +270,9 @@ def _describe_state(survey: Survey) -> Diagnosis:
             f"{invocation.name('plan')} compares them from a temporary pod."
         ]
     for replica in survey.serving:
-        if replica.pod and replica.pod.restarts > 1 and (ending := replica.pod.last_exit):
+        # A member in a crash loop can happen to serve during the survey.
+        if replica.pod and replica.pod.restarts > 1 and replica.pod.last_exit:
+            ending = replica.pod.last_exit
             how = f"{ending.get('reason')}, exit code {ending.get('exitCode')}, at {ending.get('finishedAt')}"
             proof.append(f"{replica.name}: Its container has restarted {replica.pod.restarts} times (last: {how}).")
     verdict = Verdict.HEALTHY
@@ -218,24 +280,37 @@ def _describe_state(survey: Survey) -> Diagnosis:
         verdict = Verdict.UNFINISHED
     elif find_faults(survey):
         verdict = Verdict.DEGRADED
-    meaning = "The cluster has quorum, but needs a repair." if verdict is Verdict.DEGRADED and not survey.failed else ""
+    meaning = ""
     if survey.unasked:
         meaning = f"The cluster has quorum, but Requorum cannot ask {', '.join(names_of(survey.unasked))}."
-    never_written = all(replica.revision <= 1 for replica in survey.serving)
+    elif verdict is Verdict.DEGRADED and not survey.failed:
+        meaning = "The cluster has quorum, but needs a repair."
+    never_written = all(replica.revision <= 1 for replica in survey.serving)  # An empty store has revision 1.
     return Diagnosis(verdict, tuple(proof), meaning=meaning, members=serving, never_written=never_written)
+
+
+def _choose_verdict(survey: Survey, work: Work) -> Verdict:
+    if work.rebuild and work.stops_all:
+        # The operator has chosen other data, so this rebuild is no sign of a lost quorum.
+        if work.rebuild.request or survey.serving:
+            return Verdict.RESTORE
+        # Members that a probe keeps stopping serve now and then, which must not change the verdict.
+        if work.fatal_alarm:
+            return Verdict.RESTORE
+        return Verdict.LOST
+    # An interrupted repair whose cluster is down needs a start first, and gets that verdict.
+    if survey.marker and (survey.serving or work.rebuild):
+        return Verdict.UNFINISHED
+    if not survey.serving:
+        return Verdict.RESTARTABLE
+    if work.start or work.repairs or work.moves_fence:
+        return Verdict.DEGRADED
+    return Verdict.HEALTHY
 
 
 def _describe_work(survey: Survey, work: Work, loss: Loss) -> Diagnosis:
     state = _describe_state(survey)
-    if work.rebuild and work.stops_all:
-        # Members that a probe keeps stopping serve now and then, which must not change the verdict.
-        verdict = Verdict.RESTORE if work.rebuild.request or work.fatal_alarm or survey.serving else Verdict.LOST
-    elif survey.marker and (survey.serving or work.rebuild):
-        verdict = Verdict.UNFINISHED
-    elif not survey.serving:
-        verdict = Verdict.RESTARTABLE
-    else:
-        verdict = Verdict.DEGRADED if work.start or work.repairs or work.moves_fence else Verdict.HEALTHY
+    verdict = _choose_verdict(survey, work)
     reasons = [Routine(f"{replacement.pod}: {replacement.reason}") for replacement in work.replacements]
     return replace(
         state,
@@ -256,10 +331,33 @@ def diagnose_without_volumes(survey: Survey) -> Diagnosis:
         return replace(
             diagnosis, verdict=Verdict.UNFINISHED, meaning="A recovery has begun, and has not finished.", down=True
         )
+    # A member that is only down may have intact data. Quorum counts as lost only if the logs rule out a majority.
     unusable = [replica for replica in survey.failed if replica.log.crash or replica.log.is_rejected]
     if not survey.serving and len(survey.replicas) - len(unusable) < quorum_of(len(survey.replicas)):
         return replace(diagnosis, verdict=Verdict.LOST)
     return replace(diagnosis, down=not survey.serving)
+
+
+def _explain_without_volume(survey: Survey, replica: Replica) -> list[Problem]:
+    """Return why a member does not serve, as far as its pod and its log show that."""
+    # This pod is meant to be down, and `check_fence` reports it.
+    if replica.name in survey.fenced and replica.name not in survey.workload.pods_in_range:
+        return []
+    # A member that could not be asked may be serving, whatever its log says.
+    if replica.obstacle:
+        return [explain_failure(survey, replica)]
+    # The data is not on a claim. Any other remedy could replace the pod, and delete the data with it.
+    if replica.settings.data_dir and not replica.claims:
+        return list(check_storage(survey, [replica]))
+    # A cause outside etcd comes first, because a new member would meet it too.
+    cause = find_pod_cause(survey, replica) or find_full_volume(replica, None)
+    if cause:
+        return [cause]
+    if replica.log.crash or replica.log.is_rejected:
+        fault = "The other members reject this one." if replica.log.is_rejected else "etcd crashes on its data."
+        summary = lines(fault, *map(command, replica.log.errors[-1:]))
+        return [Problem("repair-needed", replica.name, summary, advise_plan())]
+    return [replace(explain_failure(survey, replica), remedy=advise_plan())]
 
 
 def find_faults(survey: Survey) -> list[Problem]:
@@ -267,20 +365,7 @@ def find_faults(survey: Survey) -> list[Problem]:
     problems = [*check_served_data(survey), *check_dns(survey), *check_fence(survey)]
     problems += check_strangers(survey, survey.members.members, UNDECIDED)
     for replica in survey.failed:
-        if replica.name in survey.fenced and replica.name not in survey.workload.pods_in_range:
-            continue
-        if replica.obstacle:
-            problems.append(explain_failure(survey, replica))
-            continue
-        if replica.settings.data_dir and not replica.claims:  # Any other remedy could replace the pod, and its data.
-            problems += check_storage(survey, [replica])
-            continue
-        cause = find_pod_cause(survey, replica) or find_full_volume(replica, None)
-        if cause is None and (replica.log.crash or replica.log.is_rejected):
-            fault = "The other members reject this one." if replica.log.is_rejected else "etcd crashes on its data."
-            summary = lines(fault, *map(command, replica.log.errors[-1:]))
-            cause = Problem("repair-needed", replica.name, summary, advise_plan())
-        problems.append(cause or replace(explain_failure(survey, replica), remedy=advise_plan()))
+        problems += _explain_without_volume(survey, replica)
     if survey.has_alarm(NOSPACE):
         summary = "A full quota has raised the NOSPACE alarm. etcd refuses writes until it is disarmed."
         problems.append(Problem("alarm-nospace", "", summary, advise_plan()))

@@ -35,17 +35,30 @@ def choose_new_members(
     survey: Survey, lost: Collection[str], mounted: Collection[str], intact: Collection[str], old_voters: int
 ) -> tuple[str, ...]:
     """Return the pods that form a rebuilt cluster. At least one of them is among those with a `mounted` volume."""
-    # With OrderedReady, the controller would recreate no deleted pod above an old member, which is never Ready.
-    may_have_gaps = survey.workload.starts_in_parallel and len(lost) < quorum_of(old_voters) and not survey.fenced
-    if may_have_gaps:
+    if _may_have_gaps(survey, lost, old_voters):
         return tuple(name for name in survey.replicas if name not in lost)
 
     def merit(stretch: Sequence[str]) -> tuple[bool, bool, int, int]:
+        """Rank a run of neighbouring pods. The most important criterion comes first."""
         has_volume = any(name in mounted for name in stretch)
+        # Without `ordinals.start`, the range always begins at the first pod.
         can_be_fenced = survey.has_ordinals or stretch[0] == next(iter(survey.replicas))
-        return has_volume, can_be_fenced, len(stretch), sum(name in intact for name in stretch)
+        intact_count = sum(name in intact for name in stretch)
+        return has_volume, can_be_fenced, len(stretch), intact_count
 
     return max(_split_at(survey, lost), key=merit)
+
+
+def _may_have_gaps(survey: Survey, lost: Collection[str], old_voters: int) -> bool:
+    """Return whether lost pods may stay in the range, between the members of the new cluster."""
+    # With OrderedReady, the controller would recreate no deleted pod above an old member, which is never Ready.
+    if not survey.workload.starts_in_parallel:
+        return False
+    # Fenced pods belong to a still earlier cluster, about whose quorum `old_voters` says nothing.
+    if survey.fenced:
+        return False
+    # A quorum of old members would accept writes behind the same Service.
+    return len(lost) < quorum_of(old_voters)
 
 
 def postpone_cut_off_joins(survey: Survey, work: Work) -> Work:
@@ -69,8 +82,10 @@ def fence_after_repair(survey: Survey, work: Work, cluster: MemberList) -> Work:
     """Return the work with its fence. A lost minority of the serving cluster needs none, because it has no quorum."""
     old = []
     for name in work.lost:
+        # A pod that the serving cluster does not list may still have the data of an earlier cluster.
         if not any(map(survey.replicas[name].is_listed_as, cluster.members)):
             old.append(name)
+    # An existing fence is always worked out again, so that it opens for the pods that have come back.
     if not survey.fenced and len(old) < quorum_of(len(survey.replicas)):
         return work
     return _with_fence(survey, work, old)
@@ -80,6 +95,7 @@ def find_outside(survey: Survey, old: Collection[str]) -> tuple[str, ...]:
     """Return those of the old members that a range with all other pods leaves out."""
     names = list(survey.replicas)
     positions = [position for position, name in enumerate(names) if name not in old]
+    # Without `ordinals.start`, only the pods at the end can be left out.
     first = positions[0] if survey.has_ordinals else 0
     return (*names[:first], *names[positions[-1] + 1 :])
 
@@ -95,12 +111,14 @@ def _with_fence(survey: Survey, work: Work, old: Sequence[str]) -> Work:
 
 
 def _split_at(survey: Survey, gaps: Collection[str]) -> Iterator[tuple[str, ...]]:
+    """Yield each run of neighbouring pods between the gaps."""
     for is_gap, names in groupby(survey.replicas, key=lambda name: name in gaps):
         if not is_gap:
             yield tuple(names)
 
 
 def _is_lifted(survey: Survey) -> bool:
+    """Return whether something else, such as `helm upgrade`, has changed the range that the fence had set."""
     members = tuple(name for name in survey.replicas if name not in survey.fenced)
     return bool(survey.fenced) and survey.workload.pods_in_range != members
 
@@ -110,15 +128,21 @@ def is_given_up(survey: Survey, name: str, serving: Replica) -> bool:
     fence = survey.workload.fence
     if fence is None or serving.status is None:
         return False
+    # The choice holds only for the cluster that the fence was set for. Emptied pods may have bootstrapped another
+    # since.
     return name in fence.pods and fence.cluster_id == f"{serving.status.cluster_id:x}"
 
 
 def find_given_up(survey: Survey, written: Mapping[str, Volume], decisions: Decisions) -> tuple[str, ...]:
     """Return the fenced pods, provided that some volume has the cluster that was chosen over them."""
     fence = survey.workload.fence
-    if fence is None or Consent(decisions).allows(LossKind.ORIGINAL_DATA, naming=fence.pods):
+    if fence is None:
+        return ()
+    # The operator now names a fenced pod as the survivor, which reverses the earlier choice.
+    if Consent(decisions).allows(LossKind.ORIGINAL_DATA, naming=fence.pods):
         return ()
     chosen = [name for name, volume in written.items() if f"{volume.cluster_id:x}" == fence.cluster_id]
+    # The chosen cluster is gone. A newly bootstrapped one must not win over the fenced data in its place.
     if not chosen:
         return ()
     return tuple(name for name in written if name in fence.pods and name not in chosen)
@@ -130,8 +154,10 @@ def is_earlier_cluster(survey: Survey, history: Sequence[Replica]) -> bool:
     names = set(names_of(history))
     if fence is None or names.isdisjoint(fence.pods):
         return False
+    # A fenced pod may have joined the new cluster since, which the cluster ID shows.
     if fence.cluster_id and history[0].status:
         return fence.cluster_id != f"{history[0].status.cluster_id:x}"
+    # The new cluster's ID is unknown, but that cluster would include a pod that is not fenced.
     return names.issubset(fence.pods)
 
 
@@ -145,6 +171,7 @@ def check_fence(survey: Survey) -> Iterator[Problem]:
         if name not in in_range:
             summary = f"Recovery {fence.recovery} has fenced it, so the StatefulSet does not start its pod."
             yield Problem("pod-fenced", name, summary, lines(_WHAT_LIFTS_IT, _advise_return(fence.pods)))
+    # An unfinished recovery changes the range itself.
     if _is_lifted(survey) and not survey.marker:
         summary = (
             f"Something has changed the StatefulSet's range to {', '.join(in_range) or 'no pod'}, "

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import combinations, permutations
+from enum import Enum, auto
+from itertools import chain, combinations, permutations
 
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
@@ -13,7 +14,7 @@ from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import with_known_urls
 from requorum.etcd.storage.usage import Usage
-from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.fence import find_given_up
 from requorum.statefulset.rules.members import (
@@ -22,6 +23,21 @@ from requorum.statefulset.rules.members import (
 )
 from requorum.statefulset.rules.probes import find_fatal_alarm
 from requorum.statefulset.rules.work import Inspector
+
+
+class _Comparison(Enum):
+    """What the inspector has found by comparing two databases, or two WALs."""
+
+    SHARED = auto()
+    DIFFERENT = auto()
+    UNKNOWN = auto()
+    """They have nothing to compare, for example because one is unreadable."""
+
+    @classmethod
+    def of(cls, is_shared: bool | None) -> _Comparison:
+        if is_shared is None:
+            return cls.UNKNOWN
+        return cls.SHARED if is_shared else cls.DIFFERENT
 
 
 def find_full_usage(volumes: Mapping[str, Volume]) -> Usage | None:
@@ -48,13 +64,8 @@ def find_discarded(
     chosen = Consent(decisions).survivor_for(LossKind.OTHER_HISTORY_IN_STATEFULSET)
     if chosen in candidates:
         contradicting = [pod for pod in candidates if {chosen, pod} in conflicts]
-        survivor = survey.replicas[chosen]
-        for history in survey.histories if not survivor.is_serving else ():
-            # A WAL that has lost its database needs that of the members which it continues.
-            if not candidates[chosen].revision and inspector.is_ahead_of(chosen, history[0].name):
-                continue
-            if has_other_writes(survivor.name, candidates[survivor.name], history[0], inspector):
-                contradicting += [replica.name for replica in history if replica.name in candidates]
+        outdated = _find_serving_without_writes_of(survey, chosen, candidates[chosen], inspector)
+        contradicting += [pod for pod in outdated if pod in candidates]
         return (*given_up, *sorted(set(contradicting)))
     # Only the operator chooses between histories. Even the one with the higher revision may be a new cluster.
     if conflicts or len(survey.histories) > 1:
@@ -64,10 +75,27 @@ def find_discarded(
     return given_up
 
 
+def _find_serving_without_writes_of(survey: Survey, survivor: str, volume: Volume, inspector: Inspector) -> list[str]:
+    """Return the serving pods that have gone on without some writes of a stopped survivor."""
+    if survey.replicas[survivor].is_serving:  # Its fingerprint has already been compared with theirs.
+        return []
+    pods: list[str] = []
+    for history in survey.histories:
+        # A WAL that has lost its database needs that of the members which it continues.
+        if not volume.revision and inspector.is_ahead_of(survivor, history[0].name):
+            continue
+        if has_other_writes(survivor, volume, history[0], inspector):
+            pods += names_of(history)
+    return pods
+
+
 def _find_complete(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]], inspector: Inspector) -> str:
     """Return the pod that has every write of the pods that it contradicts; empty if there is none."""
-    newest = max(volumes, key=lambda pod: (volumes[pod].revision, volumes[pod].last[1]), default="")
-    if not conflicts or any(newest not in conflict for conflict in conflicts):
+    if not conflicts:
+        return ""
+    newest = max(volumes, key=lambda pod: (volumes[pod].revision, volumes[pod].last[1]))
+    # If two other pods contradict each other, the newest cannot have the writes of both.
+    if any(newest not in conflict for conflict in conflicts):
         return ""
     contradicting = set().union(*conflicts) - {newest}
     return newest if all(inspector.is_ahead_of(newest, pod) for pod in contradicting) else ""
@@ -90,7 +118,9 @@ def _find_conflicts(
 
 
 def _find_newest_of_each_history(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]]) -> list[str]:
-    disputed = [pod for pod in volumes if any(pod in conflict for conflict in conflicts)]
+    """Return one pod for each side of the conflicts. An intact volume is preferred, and then a higher revision."""
+    in_conflict = set().union(*conflicts)
+    disputed = [pod for pod in volumes if pod in in_conflict]
     newest: list[str] = []
     for pod in sorted(disputed, key=lambda pod: (bool(volumes[pod].damage), -volumes[pod].highest_revision)):
         if all({pod, other} in conflicts for other in newest):
@@ -99,15 +129,19 @@ def _find_newest_of_each_history(volumes: Mapping[str, Volume], conflicts: Seque
 
 
 def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector) -> bool:
+    # Two serving members have been compared by their hashes at a common revision.
     fingerprints = {survey.replicas[pod].fingerprint for pod in (name, other)}
     if None not in fingerprints:
         return len(fingerprints) > 1
+    # A fence separates two clusters, even though the later one was restored from the same keys.
     if (name in survey.fenced) != (other in survey.fenced):
         return True
+    # An interrupted rebuild has stopped the members, so their hashes are gone. It must not merge what it had discarded.
     earlier = survey.rebuild
-    if earlier and earlier.stage == "stopping" and (name in earlier.discarded) != (other in earlier.discarded):
+    discarded = earlier.discarded if earlier and earlier.stage == "stopping" else ()
+    if (name in discarded) != (other in discarded):
         return True
-    return inspector.shares_history(name, other) is False
+    return _Comparison.of(inspector.shares_history(name, other)) is _Comparison.DIFFERENT
 
 
 def has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
@@ -115,27 +149,46 @@ def has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Ins
     if not volume.has_writes or serving.status is None:
         return False
     served = inspector.served(serving)
-    if volume.revision > served.revision or served.revision <= 1:
+    # An emptied voter can give a quorum to a member that is behind.
+    if volume.revision > served.revision:
         return True
+    # The serving store was never written to. Emptied pods bootstrap such a cluster, even with the old ID.
+    if served.revision <= 1:
+        return True
+    # A change of users, roles or leases does not raise the revision.
     if find_lacking(served.keyless, volume.keyless):
         return True
+    # A damaged volume may show its committed writes only in its WAL. Indexes are comparable only within one cluster.
+    is_same_cluster = volume.cluster_id == serving.status.cluster_id
     last_served = max(served.last[1], serving.status.raft_index)
-    if volume.damage and volume.cluster_id == serving.status.cluster_id and volume.committed > last_served:
+    if volume.damage and is_same_cluster and volume.committed > last_served:
         return True
-    is_shared = inspector.shares_served_history(name, serving)
-    if is_shared is False:
+    # A new cluster can have overtaken the volume's revision with other writes.
+    databases = _Comparison.of(inspector.shares_served_history(name, serving))
+    if databases is _Comparison.DIFFERENT:
         return True
+
     # A snapshot says nothing about the writes that only the volume's WAL has.
     has_unapplied = volume.unapplied_writes > 0 or bool(find_lacking(volume.keyless, volume.last_keyless))
-    is_undecided = is_shared is None or has_unapplied
+    is_undecided = databases is _Comparison.UNKNOWN or has_unapplied
     # Only the WALs show whether a lease has ended since, or whether the cluster has continued without its grant.
     has_other_leases = bool(find_lacking(served.keyless, volume.keyless, may_have_parted=True))
-    needs_wal = (is_undecided or has_other_leases) and volume.member_id and serving.claims
-    if needs_wal and inspector.shares_served_wal(name, serving) is False:
+    if (is_undecided or has_other_leases) and _has_other_wal(name, volume, serving, inspector):
         return True
-    if volume.cluster_id in (0, serving.status.cluster_id):
-        return is_shared is None and volume.last[1] > last_served
-    return is_undecided
+    # The volume may be from before a restore, which can have left out any write that was not compared.
+    if volume.cluster_id and not is_same_cluster:
+        return is_undecided
+    # If the databases cannot be compared, a longer WAL is the only sign of later writes.
+    return databases is _Comparison.UNKNOWN and volume.last[1] > last_served
+
+
+def _has_other_wal(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
+    """Return whether a volume's WAL is known to contradict that of a serving member."""
+    if not volume.member_id:  # The volume has no WAL.
+        return False
+    if not serving.claims:  # A reader can reach the serving member's WAL only on a claim.
+        return False
+    return _Comparison.of(inspector.shares_served_wal(name, serving)) is _Comparison.DIFFERENT
 
 
 def _has_forgotten(volume: Volume, other: Volume) -> bool:
@@ -143,28 +196,47 @@ def _has_forgotten(volume: Volume, other: Volume) -> bool:
 
     Raft rules that out, unless an emptied voter has elected a member that was behind.
     """
-    is_later = volume.last[0] > other.last[0] > 0
-    if not is_later or volume.damage or volume.highest_revision <= 1:
+    term = volume.last[0]
+    other_term = other.last[0]
+    if not other_term:  # That term is unknown.
+        return False
+    # A member that has seen no later election may simply lag.
+    if term <= other_term:
+        return False
+    # The writes may be in the part of its files that cannot be read.
+    if volume.damage:
+        return False
+    # Its revision is unknown, or it is empty. Neither is a history of its own.
+    if volume.highest_revision <= 1:
         return False
     return volume.highest_revision < other.revision or bool(find_lacking(volume.last_keyless, other.keyless))
 
 
 def find_newest_volume(volumes: Mapping[str, Volume]) -> Volume:
+    """Return the volume that knows best what the cluster was like.
+
+    An intact volume with writes is preferred, because an empty, newly bootstrapped cluster can have a later term.
+    """
     return max(volumes.values(), key=lambda volume: (not volume.damage, volume.has_writes, volume.last))
 
 
 def find_newest_alarms(volumes: Mapping[str, Volume]) -> frozenset[str]:
-    """A member that is behind may still have an alarm that was disarmed."""
+    """Return the alarms of the newest volume. A member that is behind may still have one that was disarmed."""
     return find_newest_volume(volumes).alarms if volumes else frozenset()
 
 
 def _have_other_keys(name: str, other: str, inspector: Inspector) -> bool:
     loss = inspector.compare_keys(name, other)
-    return bool(loss.doubt or loss.only_kept.count or loss.changed.count or loss.only_discarded.count)
+    if loss.doubt:  # Keys that could not be compared are not known to be the same.
+        return True
+    return bool(loss.only_kept.count or loss.changed.count or loss.only_discarded.count)
 
 
 def find_newest_membership(volumes: Mapping[str, Volume]) -> MemberList:
+    """Return the member list of the newest volume. If it lacks a member's URLs, another volume supplies them."""
     newest = find_newest_volume(volumes)
-    listed = with_known_urls(newest.members, (member for volume in volumes.values() for member in volume.members))
-    members = (Member(one.id, one.name, one.peer_urls, one.client_urls, one.is_learner) for one in listed)
+    known = chain.from_iterable(volume.members for volume in volumes.values())
+    members = []
+    for listed in with_known_urls(newest.members, known):
+        members.append(Member(listed.id, listed.name, listed.peer_urls, listed.client_urls, listed.is_learner))
     return MemberList(newest.cluster_id, tuple(members))

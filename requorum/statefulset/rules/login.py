@@ -83,22 +83,25 @@ def check_restored_login(
     consequence = "Requorum could not log in to the restored cluster."
     if not login.has_etcdctl:
         return [Problem("etcdctl-missing", "", f"{consequence} The image has no etcdctl in PATH.", _GIVE_ETCDCTL)]
-    if clock := _check_clock(login):
-        return clock
-    if fault := _find_certificate_fault(login):
+    # By a wrong clock, a good certificate looks expired.
+    clock_problems = _check_clock(login)
+    if clock_problems:
+        return clock_problems
+    fault = _find_certificate_fault(login)
+    if fault:
         return [Problem("auth-certificate-unusable", "", f"{consequence} {fault}", _GIVE_CERTIFICATE)]
-    if users is None:
+    if users is None:  # Authentication is off.
         return []
 
     consequence += " Its data has authentication enabled"
+    # etcd takes a certificate's common name as the user only with this setting. An unknown setting may be on.
+    may_use_common_name = settings.is_on("client-cert-auth") or not settings.is_known("client-cert-auth")
     name = login.user
     if name:
-        user = users.users.get(name)
-        is_undecided = is_predicted and user is not None and not user.password_hash
-        if not is_undecided and not (user and user.has_password(login.password)):
+        if _is_password_refused(login, users, is_predicted=is_predicted):
             summary = f"{consequence}, and no user {name} with the present password."
             return [Problem("auth-refused", "", summary, _GIVE_CREDENTIALS)]
-    elif login.certificate and (settings.is_on("client-cert-auth") or not settings.is_known("client-cert-auth")):
+    elif login.certificate and may_use_common_name:
         name = login.certificate.common_name
     else:
         summary = f"{consequence}. That takes a password, or a certificate together with `client-cert-auth`."
@@ -111,9 +114,21 @@ def check_restored_login(
     return [Problem("auth-not-root", "", summary, _GIVE_CREDENTIALS)]
 
 
+def _is_password_refused(login: Login, users: AuthStore, *, is_predicted: bool) -> bool:
+    user = users.users.get(login.user)
+    if user is None:
+        return True
+    # A user that is predicted from the WAL may have no hash yet, which is no evidence of a wrong password.
+    if is_predicted and not user.password_hash:
+        return False
+    return not user.has_password(login.password)
+
+
 def _check_clock(login: Login) -> list[Problem]:
     """Return a problem if the pods' clock may be why the certificate is not valid."""
-    if login.certificate is None or all(is_valid(leaf, login.mounted.time) for leaf in login.certificate.chain[:1]):
+    if login.certificate is None or not login.certificate.chain:
+        return []
+    if is_valid(login.certificate.chain[0], login.mounted.time):
         return []
     if not check_offset("", login.mounted.clock_offset):
         return []
@@ -128,7 +143,7 @@ def _find_certificate_fault(login: Login) -> str:
     if not certificate.chain:
         return f"The certificate {certificate.path} or its key cannot be read."
     authorities = login.mounted.read.certificates_in("trusted-ca-file")
-    if not authorities:
+    if not authorities:  # Without a CA file, nothing shows that etcd verifies its clients.
         return ""
     if not is_valid(certificate.chain[0], login.mounted.time):
         return f"{certificate.path} has expired, or is not valid yet."

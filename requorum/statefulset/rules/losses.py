@@ -23,7 +23,8 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
     losses = []
     if work.rebuild and work.rebuild.loss != NO_LOSS_IN_VOLUMES:
         losses.append(work.rebuild.loss)
-    if discarded := ", ".join(_list_discarded_by_repair(work)):
+    discarded = ", ".join(_list_discarded_by_repair(work))
+    if discarded:
         losses.append(f"Any writes that only {discarded} had are discarded. The files stay on the volumes.")
     for name, data in work.misplaced:
         losses.append(f"{name}: Writes that are only in {data.describe()} are lost.")
@@ -32,6 +33,7 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
     unread = [f"the member {member_id:x}" for member_id in work.strangers]
     if not work.rebuild:  # A rebuild keeps this in its marker.
         unread += work.unread
+    # A run that neither starts nor changes a member loses nothing, whatever the unread data is.
     if unread and (work.repairs or work.start):
         losses.append(describe_unread(unread))
     if not losses:
@@ -49,8 +51,11 @@ def _list_discarded_by_repair(work: Work) -> list[str]:
 
 
 def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[str]:
+    """Yield how many keys each discarded history has that the kept data lacks."""
     others = _list_discarded_by_repair(work)
-    kept = "".join(work.running[:1] or work.kept[:1])
+    # A member that already runs has the cluster's present data.
+    kept_pods = work.running or work.kept
+    kept = kept_pods[0] if kept_pods else ""
     if work.rebuild:
         if work.forecast is None:  # An earlier run has shown the counts, and has moved the files aside.
             return
@@ -58,6 +63,7 @@ def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[
         kept = work.newest_source
         if work.rebuild.request.startswith(PLAIN_RESTORE):
             kept = GIVEN_SNAPSHOT
+            # The snapshot replaces the chosen history too, whose newest volume shows what that costs.
             if work.newest_source and LossKind.REBUILD in work.forecast.needs:
                 others.append(work.newest_source)
     if not kept:
@@ -65,6 +71,7 @@ def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[
 
     compared = set()
     for name in others:
+        # Members with the same fingerprint have the same keys, so only one of them is compared.
         history = survey.replicas[name].fingerprint or name
         if history not in compared and inspector.has_writes(name):
             compared.add(history)

@@ -48,37 +48,57 @@ def examine_members(
 ) -> Examined:
     """Read the volumes of some members. Raises RefusalError if a cause outside etcd has to be removed first."""
     refuse_if(check_storage(survey, replicas))
+
+    # The pods come first, because no reader can start where a node is unreachable or a claim has no volume.
     lost = _find_just_fenced(survey, replicas)
     failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
-    causes = [find_pod_cause(survey, replica) for replica in failed]
-    lost_volumes = _read_stuck_pods(survey, list(filter(None, causes)), decisions, inspector)
+    pod_causes = _list_pod_causes(survey, failed)
+    lost_volumes = _read_stuck_pods(survey, pod_causes, decisions, inspector)
     declared_lost = list(filter(Consent(decisions).is_lost, survey.replicas))
     if decisions.survivor in lost_volumes and _is_unschedulable(survey.replicas[decisions.survivor]):
         # `--lost` cannot name the survivor. Its data is kept, and the cluster is recovered without its pod.
         declared_lost.append(decisions.survivor)
-    lost += _require_no_causes(survey, list(filter(None, causes)), declared_lost, readable=lost_volumes)
+    lost += _require_no_causes(survey, pod_causes, declared_lost, readable=lost_volumes)
     left_out = _find_left_out_by_rebuild(survey, replicas, decisions)
+    # Members that cannot resolve each other have no quorum, and rebuilt ones would have none either.
     refuse_if(check_dns(survey), may_pass=True)
 
     volumes = inspector.volumes([replica for replica in replicas if replica.name not in lost])
+    _require_usable_certificates(survey, volumes)
+    lost += _require_no_causes(survey, _list_volume_causes(survey, volumes), declared_lost)
+
+    # The volume of a lost pod counts too, because it may have the newest data.
+    readable = {name: volume for name, volume in sorted((volumes | lost_volumes).items()) if not volume.obstacle}
+    misplaced = find_misplaced_data(survey, readable, inspector)
+    refuse_if(check_misplaced_data(survey, misplaced, decisions, inspector))
+    # The run that fenced a pod has already stated that loss.
+    unread = tuple(name for name in lost if name not in readable and name not in survey.fenced)
+    return Examined(readable, tuple(dict.fromkeys((*lost, *left_out))), unread, misplaced)
+
+
+def _list_pod_causes(survey: Survey, failed: Sequence[Replica]) -> list[Problem]:
+    causes = [find_pod_cause(survey, replica) for replica in failed]
+    return [cause for cause in causes if cause]
+
+
+def _require_usable_certificates(survey: Survey, volumes: Mapping[str, Volume]) -> None:
+    """Raise RefusalError for a faulty certificate. A new or restored member would start with the same one."""
     invalid = []
     for name, volume in volumes.items():
         if volume.certificates:
             invalid += check_certificates(name, volume.certificates)
     refuse_if([*invalid, *check_certificates_fit(survey, volumes)])
+
+
+def _list_volume_causes(survey: Survey, volumes: Mapping[str, Volume]) -> list[Problem]:
+    """Return a problem for each volume that is unreadable or full. Raises RefusalError if etcd is too old."""
     causes = []
     for name, volume in volumes.items():
         causes.append(volume.obstacle)
         if volume.listing:
             refuse_if(check_version(name, volume.listing.version))
             causes.append(find_full_volume(survey.replicas[name], volume.listing.room))
-    lost += _require_no_causes(survey, list(filter(None, causes)), declared_lost)
-
-    readable = {name: volume for name, volume in sorted((volumes | lost_volumes).items()) if not volume.obstacle}
-    misplaced = find_misplaced_data(survey, readable, inspector)
-    refuse_if(check_misplaced_data(survey, misplaced, decisions, inspector))
-    unread = tuple(name for name in lost if name not in readable and name not in survey.fenced)
-    return Examined(readable, tuple(dict.fromkeys((*lost, *left_out))), unread, misplaced)
+    return [cause for cause in causes if cause]
 
 
 def _read_stuck_pods(
@@ -90,15 +110,17 @@ def _read_stuck_pods(
     """
     stuck = []
     for cause in causes:
-        may_be_lost = cause.host in (*decisions.lost, decisions.survivor) or _may_give_up(survey, causes)
-        if cause.code == "volume-not-mounted" and may_be_lost and cause.host not in survey.fenced:
+        if cause.code != "volume-not-mounted":
+            continue
+        if cause.host in survey.fenced:  # An earlier run has already chosen against its data.
+            continue
+        is_named = cause.host in (*decisions.lost, decisions.survivor)
+        if is_named or _may_give_up(survey, causes):
             stuck.append(survey.replicas[cause.host])
     volumes = inspector.volumes(stuck)
-    refuse_if(
-        volume.obstacle
-        for volume in volumes.values()
-        if volume.obstacle and volume.obstacle.code != "volume-not-mounted"
-    )
+    # Only a volume that cannot be mounted may be declared lost. After any other failure, its data may be within reach.
+    obstacles = [volume.obstacle for volume in volumes.values() if volume.obstacle]
+    refuse_if(obstacle for obstacle in obstacles if obstacle.code != "volume-not-mounted")
     return {name: volume for name, volume in volumes.items() if volume.listing}
 
 
@@ -111,14 +133,19 @@ def _find_left_out_by_rebuild(survey: Survey, replicas: Sequence[Replica], decis
     rebuild = survey.rebuild
     if rebuild is None:
         return []
-    left_out = set(rebuild.fetched).difference(rebuild.pods).intersection((*decisions.lost, decisions.survivor))
-    return [replica.name for replica in replicas if replica.name in left_out]
+    left_out = set(rebuild.fetched) - set(rebuild.pods)
+    named = (*decisions.lost, decisions.survivor)
+    return [replica.name for replica in replicas if replica.name in left_out and replica.name in named]
 
 
 def _may_give_up(survey: Survey, causes: Sequence[Problem]) -> bool:
-    """Return whether giving up members lets other work go ahead, and leaves some member."""
-    blocks_work = not survey.serving or len(survey.failed) > len(causes) or survey.has_alarm(NOSPACE)
-    return blocks_work and len(causes) < len(survey.replicas)
+    """Return whether `--lost` is worth offering for the members that have these causes."""
+    if len(causes) >= len(survey.replicas):  # No member would be left.
+        return False
+    if not survey.serving:
+        return True
+    # A serving cluster can wait for them, unless they hold up the repair of another member or of a full quota.
+    return len(survey.failed) > len(causes) or survey.has_alarm(NOSPACE)
 
 
 def _find_just_fenced(survey: Survey, replicas: Sequence[Replica]) -> tuple[str, ...]:
@@ -138,14 +165,18 @@ def _require_no_causes(
     may_give_up = _may_give_up(survey, causes)
     for cause in causes:
         if cause.code not in MOUNT_OBSTACLES:
+            # `--lost` does not apply, because this cause does not put the data out of reach.
             problems.append(cause)
         elif cause.host in declared_lost:
             lost.append(cause.host)
         elif cause.host in readable:
+            # The fault is in the pod, so the operator is not invited to declare the member lost.
             summary = lines(cause.summary, "Its volume can be read.")
             problems.append(Problem("pod-not-started", cause.host, summary, cause.remedy))
         else:
-            problems += [cause, _ask_if_lost(cause)] if may_give_up else [cause]
+            problems.append(cause)
+            if may_give_up:
+                problems.append(_ask_if_lost(cause))
     may_pass = any(cause.host not in lost and cause.code not in LASTING for cause in causes)
     refuse_if(dict.fromkeys(problems), may_pass=may_pass)
     return tuple(lost)
@@ -163,7 +194,9 @@ def find_strangers(survey: Survey, members: Iterable[Member]) -> list[Member]:
     serving = {replica.status.member_id for replica in survey.serving if replica.status}
     strangers = []
     for member in members:
-        if member.id not in serving and not any(replica.is_listed_as(member) for replica in survey.replicas.values()):
+        if member.id in serving:  # A pod has answered with this ID, whatever its settings are.
+            continue
+        if not any(replica.is_listed_as(member) for replica in survey.replicas.values()):
             strangers.append(member)
     return strangers
 
@@ -171,15 +204,17 @@ def find_strangers(survey: Survey, members: Iterable[Member]) -> list[Member]:
 def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisions) -> Iterator[Problem]:
     """Yield the members without a pod that are not declared lost. They may be running elsewhere."""
     for member in find_strangers(survey, members):
-        if not Consent(decisions).is_lost(member.hex_id):
-            if survey.failed and find_unknown_settings(survey) & {"name", "initial-advertise-peer-urls"}:
-                yield from check_settings(survey)  # It may be the member of a failed pod.
-                return
-            summary = f"The member {member.hex_id} at {', '.join(member.peer_urls)} has no pod in this StatefulSet."
-            remedy = "If the StatefulSet was scaled down by mistake, scale it up again."
-            problem = Problem("member-not-in-inventory", "", summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
-            decision = Decisions(lost=(member.hex_id,))
-            yield problem.offering(decision, f"Only if that member runs nowhere, {rerun_with(decision)}.")
+        if Consent(decisions).is_lost(member.hex_id):
+            continue
+        # Without these settings, the member may be that of a failed pod, and must not be offered as lost.
+        if survey.failed and find_unknown_settings(survey) & {"name", "initial-advertise-peer-urls"}:
+            yield from check_settings(survey)
+            return
+        summary = f"The member {member.hex_id} at {', '.join(member.peer_urls)} has no pod in this StatefulSet."
+        remedy = "If the StatefulSet was scaled down by mistake, scale it up again."
+        problem = Problem("member-not-in-inventory", "", summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
+        decision = Decisions(lost=(member.hex_id,))
+        yield problem.offering(decision, f"Only if that member runs nowhere, {rerun_with(decision)}.")
 
 
 @dataclass(frozen=True)
@@ -216,6 +251,8 @@ def ask_for_survivor(
     for choice in choices:
         if choice.loss.kept_count is not None:  # This count includes the writes in the WAL.
             key_counts[choice.kept] = choice.loss.kept_count
+    # The pod that may have the most data comes last. An unknown revision may hide any amount. Keys count before
+    # revisions, because a new and almost empty cluster can have the higher revision.
     ordered = sorted(revisions, key=lambda name: (not revisions[name], key_counts.get(name, 0), revisions[name]))
     listed = []
     for name in sorted(revisions):
@@ -226,6 +263,7 @@ def ask_for_survivor(
     remedy = (
         "Choose the pod whose data is kept. Any other history is moved aside, and clients no longer see its writes."
     )
+    # A store at revision 1 was never written to, so nothing is lost with it.
     if all(revisions[name] == 1 for name in ordered[:-1]):
         remedy += f" Only {ordered[-1]} has any."
         return Problem("split-history", "", summary, remedy, Decisions(survivor=ordered[-1]), Evidence.CONFLICTING_DATA)
@@ -249,6 +287,7 @@ def ask_among_volumes(
 
 
 def check_served_data(survey: Survey, choices: Sequence[Choice] = ()) -> list[Problem]:
+    """Return the request for a survivor if the serving members have different data."""
     if len(survey.histories) < 2:
         return []
     sides = " against ".join(", ".join(names_of(history)) for history in survey.histories)

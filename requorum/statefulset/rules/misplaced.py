@@ -13,7 +13,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import lines
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.traps import check_storage
 from requorum.statefulset.rules.work import Inspector
@@ -43,8 +43,9 @@ def find_misplaced_data(
 def check_misplaced_data(
     survey: Survey, misplaced: Sequence[tuple[str, NearbyData]], decisions: Decisions, inspector: Inspector
 ) -> Iterator[Problem]:
-    # A restore gives up all data on the volumes, wherever it is.
-    if Consent(decisions).allows(LossKind.REBUILD if inspector.identify_request() else LossKind.MISPLACED_DATA):
+    # A restore discards all data on the volumes, wherever it is, so it needs no survivor.
+    kind = LossKind.REBUILD if inspector.identify_request() else LossKind.MISPLACED_DATA
+    if Consent(decisions).allows(kind):
         return
     for name, data in misplaced:
         summary = f"Its data directory has no writes, but there is etcd data in {data.describe()}."
@@ -54,6 +55,7 @@ def check_misplaced_data(
 
 def check_left_behind(survey: Survey, inspector: Inspector) -> Iterator[Problem]:
     """Yield the members of a healthy but empty cluster that have data in another directory."""
+    # Clients have written to this cluster, so it may be the wanted one. `describe_left_behind` warns instead.
     if any(replica.revision > 1 for replica in survey.serving):
         return
     volumes = inspector.volumes([replica for replica in survey.serving if replica.claims])
@@ -64,7 +66,9 @@ def check_left_behind(survey: Survey, inspector: Inspector) -> Iterator[Problem]
 
 def describe_left_behind(survey: Survey, inspector: Inspector) -> Iterator[str]:
     """Yield warnings about such data beside a healthy cluster that clients have written to. It may be unwanted."""
-    if all(replica.revision <= 1 for replica in survey.serving) or any(check_storage(survey, survey.serving)):
+    if all(replica.revision <= 1 for replica in survey.serving):  # `check_left_behind` judges an empty cluster.
+        return
+    if any(check_storage(survey, survey.serving)):  # No second pod could search these volumes.
         return
     for name, nearby in inspector.nearby(survey.serving).items():
         for data in nearby:
@@ -87,30 +91,47 @@ def _advise_return(survey: Survey, name: str) -> str:
 
 
 def _is_old_copy(data: NearbyData, survey: Survey, volumes: Mapping[str, Volume], inspector: Inspector) -> bool:
+    """Return whether some member is known to have everything that this directory has."""
     if not data.highest_revision:
         return _is_old_wal(data, survey, volumes, inspector)
-    for replica in survey.serving[:1]:
-        if replica.revision < data.highest_revision or not inspector.shares_served_history(data.label, replica):
-            continue
-        if not find_lacking(inspector.served(replica).keyless, data.last_keyless):
-            return True
-    for name, volume in volumes.items():
-        is_as_new = not volume.damage and volume.revision >= data.highest_revision
-        is_as_new = is_as_new and not find_lacking(volume.last_keyless, data.last_keyless)
-        if is_as_new and inspector.shares_history(data.label, name):
-            return True
-    return False
+    if survey.serving and _is_served_by(data, survey.serving[0], inspector):
+        return True
+    return any(_is_in_volume(data, name, volume, inspector) for name, volume in volumes.items())
+
+
+def _is_served_by(data: NearbyData, serving: Replica, inspector: Inspector) -> bool:
+    if serving.revision < data.highest_revision:
+        return False
+    # A new cluster can reach the same revision with other writes. Data that cannot be compared is not ignored either.
+    if not inspector.shares_served_history(data.label, serving):
+        return False
+    # A change of users, roles or leases does not raise the revision.
+    return not find_lacking(inspector.served(serving).keyless, data.last_keyless)
+
+
+def _is_in_volume(data: NearbyData, name: str, volume: Volume, inspector: Inspector) -> bool:
+    """Make the comparisons of `_is_served_by` with a member's volume."""
+    if volume.damage:  # The other directory may have the only intact copy.
+        return False
+    if volume.revision < data.highest_revision:
+        return False
+    if find_lacking(volume.last_keyless, data.last_keyless):
+        return False
+    return bool(inspector.shares_history(data.label, name))
 
 
 def _is_old_wal(data: NearbyData, survey: Survey, volumes: Mapping[str, Volume], inspector: Inspector) -> bool:
     """Return whether a member's log continues a whole WAL whose database is unreadable."""
-    if not data.wal_end:
+    if not data.wal_end:  # Neither the database nor the WAL shows how far this data goes.
         return False
-    for replica in survey.serving[:1]:
+    if survey.serving:
+        replica = survey.serving[0]
         is_as_long = replica.status is not None and replica.status.raft_index >= data.wal_end
         if is_as_long and inspector.shares_served_wal(data.label, replica):
             return True
     for name, volume in volumes.items():
-        if not volume.damage and volume.wal_end >= data.wal_end and inspector.shares_wal(data.label, name):
+        if volume.damage:  # A salvage of this volume may need the other WAL.
+            continue
+        if volume.wal_end >= data.wal_end and inspector.shares_wal(data.label, name):
             return True
     return False

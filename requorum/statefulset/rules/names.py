@@ -23,11 +23,15 @@ _NEEDS_NO_QUORUM = re.compile(r"/?(livez|metrics|health\?.*serializable=true)")
 
 def plan_names(survey: Survey, work: Work, inspector: Inspector) -> Work:
     """Return the work, adapted to the names that its pods will have. Raises RefusalError if it could not finish."""
+    # A single member that only starts has no peer to look up.
     starts_peers = bool(work.start) and len(work.kept) > 1
-    if not (work.repairs or starts_peers) or not _has_pod_names(survey):
+    if not work.repairs and not starts_peers:
         return work
-    has_ready_quorum = not work.stops_all and all(survey.replicas[name].is_ready for name in work.running)
-    has_ready_quorum = has_ready_quorum and bool(work.running) and bool(survey.serving)
+    # Names from another Service cannot be judged by testing this one.
+    if not _has_pod_names(survey):
+        return work
+    has_ready_quorum = _keeps_ready_quorum(survey, work)
+    # No pod starts, so only the names of Ready pods are needed.
     if has_ready_quorum and not work.restarted:
         refuse_if(_check_ready_names(survey, inspector), may_pass=True)
         return work
@@ -35,20 +39,30 @@ def plan_names(survey: Survey, work: Work, inspector: Inspector) -> Work:
     problems = check_names_at_start(survey, inspector)
     if not problems:
         return work
+    # A starting pod has no name. It can still connect to its peers, provided that the lookup of theirs gives no error.
     if has_ready_quorum and _can_join_without_name(survey, work) and not inspector.look_up(is_ready=True):
         return replace(work, joins_without_name=True)
     raise RefusalError(problems, may_pass=True)
+
+
+def _keeps_ready_quorum(survey: Survey, work: Work) -> bool:
+    """Return whether members serve throughout the work, and are Ready, so that the Service publishes their names."""
+    if work.stops_all or not survey.serving:
+        return False
+    return bool(work.running) and all(survey.replicas[name].is_ready for name in work.running)
 
 
 def check_names_at_start(survey: Survey, inspector: Inspector) -> list[Problem]:
     """Return why a pod that has no quorum yet would have no name. Raises RefusalError if that cannot be tested."""
     if len(survey.replicas) < 2 or not _has_pod_names(survey):
         return []
+    # Such a pod is Ready before it has a quorum, so it needs no `publishNotReadyAddresses`.
     if _becomes_ready_alone(survey):
         return _check_ready_names(survey, inspector)
     error = inspector.look_up(is_ready=False)
     if not error:
         return []
+    # If Ready pods have no names either, publishing the others would not be enough.
     return _check_ready_names(survey, inspector) or [_explain_unpublished(survey, error)]
 
 
@@ -107,10 +121,12 @@ def _becomes_ready_alone(survey: Survey) -> bool:
 
 
 def _passes_without_quorum(probe: Json, container: Json, replica: Replica) -> bool:
-    if "tcpSocket" in probe:
+    if "tcpSocket" in probe:  # etcd opens its ports before it looks for its peers.
         return True
     request = probe.get("httpGet")
-    if request is None or not _NEEDS_NO_QUORUM.match(request.get("path", "")):
+    if request is None:  # What a script tests is unknown.
+        return False
+    if not _NEEDS_NO_QUORUM.match(request.get("path", "")):
         return False
     # etcd answers on its client port only once it has joined a quorum.
     named_ports = {port.get("name"): port["containerPort"] for port in container.get("ports", ())}
@@ -119,14 +135,14 @@ def _passes_without_quorum(probe: Json, container: Json, replica: Replica) -> bo
 
 
 def _can_join_without_name(survey: Survey, work: Work) -> bool:
-    """Return whether a member can catch up through the connections that it opens itself.
-
-    A new one needs the leader's snapshot and member list for that, which rules out etcd 3.4 and the v2 API. Peers that
-    verify its certificate would look up its name.
-    """
+    """Return whether a member can catch up through the connections that it opens itself."""
     for name in work.final_members:
         replica = survey.replicas[name]
-        if replica.settings.verifies_peers or replica.settings.is_on("enable-v2"):
+        # A peer that verifies the new member's certificate would look up its name.
+        if replica.settings.verifies_peers:
+            return False
+        # The new member has to start from the leader's snapshot and member list. That rules out the v2 API and etcd 3.4.
+        if replica.settings.is_on("enable-v2"):
             return False
         if replica.status and numbers_of(replica.status.version) < (3, 5):
             return False

@@ -48,7 +48,8 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         request: See `Rebuild.request`.
         name: The name for a new rebuild.
     """
-    refuse_if(check_storage(survey, survey.replicas.values()))  # The next remedy would replace the pods.
+    # This comes first, because the remedy of the next check replaces the pods, and any emptyDir with them.
+    refuse_if(check_storage(survey, survey.replicas.values()))
     refuse_if(check_start_without_quorum(survey))
     examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector)
     volumes = examined.volumes
@@ -122,6 +123,7 @@ def _find_intact_majority(survey: Survey, examined: Examined) -> _Majority | Non
     if not current or _is_membership_uncertain(volumes):
         return None
     cluster = find_newest_membership(current)
+    # A lost pod cannot vote, even if its volume was read. Its writes still count below.
     usable = {name: volume for name, volume in volumes.items() if name not in examined.lost}
     replacements = _replace_faulty(survey, usable, cluster)
     intact = [survey.replicas[name] for name in usable if name not in replacements]
@@ -158,6 +160,7 @@ def _can_elect_leader(intact: Sequence[Replica], cluster: MemberList) -> bool:
 def _have_moved(replicas: Sequence[Replica], cluster: MemberList) -> bool:
     """Return whether the data has other peer URLs than the pods, as after a copy to another namespace."""
     listed = {url for member in cluster.members for url in member.peer_urls}
+    # A single member connects to no peer, so its URL does not matter.
     return len(replicas) > 1 and all(listed.isdisjoint(replica.settings.peer_urls) for replica in replicas)
 
 
@@ -166,8 +169,11 @@ def _has_later_writes(volumes: Mapping[str, Volume], newest_intact: Volume) -> b
     for volume in volumes.values():
         if volume.revision > newest_intact.highest_revision:
             return True
+        # A change of users, roles or leases does not raise the revision.
         if find_lacking(newest_intact.last_keyless, volume.keyless):
             return True
+        # Without a readable database, only the WAL shows committed writes. Indexes are comparable only within one
+        # cluster.
         if volume.cluster_id == newest_intact.cluster_id and volume.committed > newest_intact.last[1]:
             return True
     return False
@@ -176,9 +182,12 @@ def _has_later_writes(volumes: Mapping[str, Volume], newest_intact: Volume) -> b
 def _choose_pods_to_start(survey: Survey, majority: _Majority) -> tuple[str, ...]:
     """Return the intact members that get a new pod. Raises RefusalError if that would help none of them."""
     intact = majority.intact
+    # A volume that is still full has been refused before, so one whose log says so has been enlarged since.
     stopped = [replica for replica in intact if needs_new_pod(survey, replica) or replica.log.is_out_of_space]
     if are_out_of_step(intact, majority.cluster.quorum):
         stopped = intact  # A running one would soon be stopped too, and then wait for minutes.
+    # The kubelet already runs or restarts these very pods. Their data is intact, so a rebuild would not help either.
     if not stopped:
         raise RefusalError([explain_failure(survey, replica) for replica in intact], may_pass=True)
+    # A crashed container gets a new pod too, because the kubelet may wait for minutes before its next attempt.
     return names_of(replica for replica in intact if replica in stopped or not replica.is_running)

@@ -37,6 +37,7 @@ def check_certificates(member: str, certificates: PodCertificates, days: int = 0
         problems = certificates.read.check_dates(now, host=member)
         return problems + certificates.read.expiring(now, now + timedelta(days=days), host=member)
 
+    # By a wrong clock, a good certificate looks expired. The clock is then named instead of the certificate.
     clock = Clock(member, certificates.time, certificates.clock_offset)
     problems = clock.judge_both_ways(find_problems) if days else clock.judge(find_problems)
     return [replace(problem, remedy=_REMEDIES.get(problem.code, _RENEW)) for problem in problems]
@@ -52,10 +53,13 @@ def check_no_open_data(survey: Survey, volumes: Mapping[str, Volume], decisions:
     """Yield the members that still run on deleted files, and are ahead of every volume. A stop would lose that data."""
     if Consent(decisions).allows(LossKind.OPEN_FILES):
         return
+    # An empty store has revision 1, so a process at that revision has nothing to lose.
     newest = max([1, *(volume.highest_revision for volume in volumes.values())])
     for name, volume in volumes.items():
         status = survey.replicas[name].status
-        if status and status.revision > newest and not volume.has_writes:
+        if volume.has_writes:  # Its files are in place, and outlast a stop.
+            continue
+        if status and status.revision > newest:
             summary = (
                 f"Its volume has no data, but its etcd still runs with revision {status.revision}, which no volume has."
             )

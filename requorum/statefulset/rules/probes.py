@@ -15,6 +15,7 @@ from requorum.statefulset.facts.settings import Json
 from requorum.statefulset.facts.survey import Replica, Survey
 
 _SIGNAL_CODES = (137, 143)
+"""The exit codes after SIGKILL and SIGTERM."""
 _REPAIR_SECONDS = 900
 """A probe that tolerates failures for this long leaves time to end an alarm while the members run."""
 _ASKS_ETCD = re.compile("health|readyz|etcdctl")
@@ -30,6 +31,7 @@ def is_killed_by_probe(replica: Replica) -> bool:
     pod = replica.pod
     if pod is None or not pod.restarts or not list_killing_probes(pod.container):
         return False
+    # The kernel also uses SIGKILL, so the exit code alone would blame the probe.
     if pod.last_exit.get("reason") == "OOMKilled":
         return False
     code = pod.last_exit.get("exitCode")
@@ -59,13 +61,24 @@ def _is_fatal(survey: Survey, alarm: str) -> bool:
     for kind, probe in list_killing_probes(survey.workload.container).items():
         if not _may_fail_for(alarm, probe):
             continue
-        is_patient = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3) >= _REPAIR_SECONDS
-        if "httpGet" in probe and not is_patient and (kind == "liveness" or not survey.serving):
+        if _is_certain_to_kill(survey, kind, probe):
             return True
         # With a patient probe, or with a script whose test is unknown, only the effect counts.
         if any(is_killed_by_probe(replica) and not _is_ready(replica) for replica in survey.replicas.values()):
             return True
     return False
+
+
+def _is_certain_to_kill(survey: Survey, kind: str, probe: Json) -> bool:
+    """Return whether a probe that fails for an alarm would stop the members before a repair has ended it."""
+    if "httpGet" not in probe:  # What a script tests is unknown.
+        return False
+    # These defaults are those of Kubernetes.
+    tolerated_seconds = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3)
+    if tolerated_seconds >= _REPAIR_SECONDS:
+        return False
+    # A startup probe ends with its first success, so it threatens only members that have yet to start.
+    return kind == "liveness" or not survey.serving
 
 
 def _is_ready(replica: Replica) -> bool:
@@ -77,6 +90,7 @@ def _may_fail_for(alarm: str, probe: Json) -> bool:
         return _asks_etcd(probe) and f"exclude={alarm}" not in _request_of(probe)
     path, _, query = _request_of(probe).lstrip("/").partition("?")
     excluded = parse_qs(query).get("exclude", ())
+    # `/readyz` ignores NOSPACE, and has its own name for the test of CORRUPT.
     if path == "readyz":
         return alarm == CORRUPT and "data_corruption" not in excluded
     return path == "health" and alarm not in excluded
@@ -107,15 +121,21 @@ def was_killed_without_leader(replica: Replica) -> bool:
 
 def are_out_of_step(intact: Sequence[Replica], quorum: int) -> bool:
     """Return whether members lack a quorum because each is stopped for lacking one before the others have started."""
+    if quorum <= 1:  # A single member waits for no other.
+        return False
     waiting = [replica for replica in intact if not replica.is_running]
-    return quorum > 1 and len(intact) - len(waiting) < quorum and all(map(was_killed_without_leader, waiting))
+    # Enough members run at the same time, so something else keeps them from electing a leader.
+    if len(intact) - len(waiting) >= quorum:
+        return False
+    return all(map(was_killed_without_leader, waiting))
 
 
 def is_waiting_needlessly(survey: Survey, replica: Replica) -> bool:
     """Return whether a probe has stopped a member for a state that the serving cluster has since left."""
     if replica.is_running:
         return False
-    if alarm := find_logged_alarm(replica):
+    alarm = find_logged_alarm(replica)
+    if alarm:
         return not survey.has_alarm(alarm)
     return was_killed_without_leader(replica)
 

@@ -72,6 +72,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
     volumes = inputs.examined.volumes
     refuse_if(check_scaling(survey.workload))
     if inputs.sources:
+        # A voter without a pod may run elsewhere, and may have writes that no volume has.
         refuse_if(check_strangers(survey, find_newest_membership(inputs.sources).members, decisions))
     usable = {pod: volume for pod, volume in volumes.items() if pod not in inputs.examined.lost}
     mounted = _require_mounted_pods(survey, usable)
@@ -136,16 +137,19 @@ def _plan_space(survey: Survey, inputs: RebuildInput, first: Replica, snapshot_s
     """Decide whether old revisions are dropped, and when. Raises RefusalError if that cannot end a fatal alarm."""
     if not _is_quota_reached(inputs, first, snapshot_size):
         return _SpacePlan(snapshot_size)
+    # The members outlive the alarm, so the space can be freed once they run.
     if not may_be_killed_for(NOSPACE, survey.workload.container):
         return _SpacePlan(snapshot_size, frees_space=True)
 
     # A probe may stop etcd before a defragmentation ends, so the members have to start below their quota.
     restored_size = snapshot_size
+    # The volumes predict the compacted size only if their own newest data is restored.
     if inputs.sources and not inputs.request:
         newest = find_newest_volume(inputs.sources)
         if inputs.fatal_alarm:
+            # If the current keys alone fill the quota, the alarm and the crash loop would come back.
             refuse_if(check_live_size(first, newest, can_delete_keys=False))
-        if not newest.damage:
+        if not newest.damage:  # The estimate leaves out whatever cannot be read.
             restored_size = newest.live_size
     return _SpacePlan(restored_size, compacts_snapshot=True)
 
@@ -153,7 +157,9 @@ def _plan_space(survey: Survey, inputs: RebuildInput, first: Replica, snapshot_s
 def _is_quota_reached(inputs: RebuildInput, first: Replica, snapshot_size: int) -> bool:
     if is_full(snapshot_size, first.settings, had_alarm=NOSPACE in find_newest_alarms(inputs.sources)):
         return True
-    if inputs.fatal_alarm != NOSPACE or inputs.request:
+    if inputs.fatal_alarm != NOSPACE:
+        return False
+    if inputs.request:  # The alarm is about the volumes' data, and the operator has asked for other data.
         return False
     # A member's file has filled the quota, unless that has been raised since. The snapshot can be smaller.
     return not all(is_well_below_quota(volume.size, first.settings) for volume in inputs.sources.values())
@@ -207,6 +213,7 @@ def _continue_begun_rebuild(survey: Survey, rebuild: Rebuild) -> Rebuild:
 
 
 def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem]:
+    """Yield a problem unless the operator has consented to every loss of the forecast."""
     needed = Consent(decisions).ask_for(forecast.needs)
     if not needed:
         return
@@ -222,9 +229,12 @@ def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem
 def _check_restorable(
     survey: Survey, volumes: Mapping[str, Volume], forecast: Forecast, restored_size: int
 ) -> Iterator[Problem]:
+    """Yield what would make the restore fail after the members have been stopped."""
     for name, volume in volumes.items():
-        if (listing := volume.listing) is None:
+        listing = volume.listing
+        if listing is None:  # This pod has no volume yet, and joins after the rebuild.
             continue
+        # etcd allocates the current file of its WAL and the next one. The files of an interrupted restore are freed.
         needed = restored_size + 2 * SEGMENT
         yield from check_volume_room(survey.replicas[name], listing.room, needed - listing.staged, "the restored data")
         place = Place(name, "The ephemeral storage of its node", listing.work_room, advice="")
@@ -234,14 +244,26 @@ def _check_restorable(
             yield Problem("etcdutl-missing", name, summary, "Give the StatefulSet an image that has it, and rerun.")
 
 
+def _is_loss_greater(confirmed: Forecast, stopped: Forecast, *, was_serving: bool) -> bool:
+    if stopped.revision < confirmed.revision:
+        return True
+    # At a later revision, clients may have deleted keys. At the same revision, fewer keys are a loss.
+    if stopped.revision == confirmed.revision and stopped.key_count < confirmed.key_count:
+        return True
+    # Clients could write until the stop, and that confirmation has said that the later writes are lost too.
+    if was_serving and confirmed.losses:
+        return False
+    if len(stopped.losses) > len(confirmed.losses):
+        return True
+    if not stopped.losses:
+        return False
+    # A loss that was confirmed may now cover more revisions.
+    return stopped.highest_revision - stopped.revision > confirmed.highest_revision - confirmed.revision
+
+
 def check_no_greater_loss(confirmed: Forecast, stopped: Forecast, *, was_serving: bool) -> list[Problem]:
     """Return a problem if the stopped volumes lose more than the operator has confirmed."""
-    discards_more = stopped.highest_revision - stopped.revision > confirmed.highest_revision - confirmed.revision
-    has_new_loss = len(stopped.losses) > len(confirmed.losses) or (discards_more and bool(stopped.losses))
-    if was_serving and confirmed.losses:  # That confirmation has said that the later writes are lost too.
-        has_new_loss = False
-    has_less = (stopped.revision, stopped.key_count) < (confirmed.revision, confirmed.key_count)
-    if not has_less and not has_new_loss:
+    if not _is_loss_greater(confirmed, stopped, was_serving=was_serving):
         return []
     summary = lines(
         f"You confirmed revision {confirmed.revision}. The stopped volumes give {stopped.revision}, with a greater loss.",

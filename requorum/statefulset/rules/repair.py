@@ -59,8 +59,10 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
     if _has_alarm_for_rebuild(survey):
         return None
     history = _choose_history(survey, decisions, inspector)
+    if not history:  # Only a rebuild can keep the data of a survivor that does not serve.
+        return None
     # Going back to the data from before a fence loses every later write, and the rebuild states that loss.
-    if not history or is_earlier_cluster(survey, history):
+    if is_earlier_cluster(survey, history):
         return None
     cluster = history[0].members or survey.members
     replacements = list(_replace_serving(survey, history, decisions))
@@ -106,6 +108,7 @@ def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) 
     if len(survey.histories) == 1:
         return survey.serving
     chosen = Consent(decisions).survivor_for(LossKind.OTHER_HISTORY_IN_STATEFULSET)
+    # The larger group does not win by itself, because emptied pods can be the majority.
     if not chosen:
         choices = compare_choices((history[0].name for history in survey.histories), inspector)
         raise RefusalError(check_served_data(survey, choices))
@@ -113,13 +116,17 @@ def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) 
 
 
 def _replace_serving(survey: Survey, history: Sequence[Replica], decisions: Decisions) -> Iterator[Replacement]:
+    """Yield the replacements of members that serve: those of another history, and those that `--replace` names."""
     begun = {replacement.pod: replacement.old_id for replacement in survey.replacements}
     for replica in survey.serving:
         member_id = f"{replica.status.member_id:x}" if replica.status else ""
         if replica not in history:
             yield Replacement(replica.name, _OTHER_HISTORY, member_id, discards_writes=True)
-        elif replica.name in decisions.replace and begun.get(replica.name, member_id) == member_id:
-            yield Replacement(replica.name, _REQUESTED, member_id)
+        elif replica.name in decisions.replace:
+            # A resumed run has the same flag, which must not replace the new member too.
+            is_replaced_already = begun.get(replica.name, member_id) != member_id
+            if not is_replaced_already:
+                yield Replacement(replica.name, _REQUESTED, member_id)
 
 
 def _keep_quorum(
@@ -140,6 +147,7 @@ def _keep_quorum(
         summary = f"Only {len(kept)} of {len(cluster.voters)} voters would serve during the replacement."
         remedy = "Run without `--replace` first. A cluster of one or two members cannot spare any."
         raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
+    # Even one linearizable read is evidence of a quorum, although the other voters have not answered.
     return kept
 
 
@@ -160,9 +168,8 @@ def _choose_remedies(
     consent = Consent(decisions)
     kind = LossKind.OTHER_HISTORY_IN_STATEFULSET
     chosen = consent.survivor_for(kind)
-    if chosen in examined.volumes and _is_chosen_over_cluster(
-        survey, chosen, examined.volumes[chosen], kept[0], inspector
-    ):
+    chosen_volume = examined.volumes.get(chosen)
+    if chosen_volume and _is_chosen_over_cluster(survey, chosen, chosen_volume, kept[0], inspector):
         return None
     # If several volumes have other writes, the operator is asked about the newest.
     for name, volume in sorted(examined.volumes.items(), key=lambda item: item[1].extent, reverse=True):
@@ -182,6 +189,7 @@ def _choose_remedies(
             else:
                 remedies.replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
         elif name in examined.lost:
+            # Its pod cannot start, so it can be neither started nor replaced.
             continue
         elif begun:
             # From here on, the volume shows no write that the serving cluster lacks, so no choice is needed.
@@ -201,8 +209,12 @@ def _choose_remedies(
 
 
 def _is_chosen_over_cluster(survey: Survey, name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
-    is_discarded = any(replacement.discards_writes for replacement in _find_begun_replacements(survey, name))
-    return not is_discarded and has_other_writes(name, volume, serving, inspector)
+    """Return whether naming this failed member as the survivor calls for a rebuild from its data."""
+    # An interrupted repair has begun to discard this data, and keeps that choice.
+    if any(replacement.discards_writes for replacement in _find_begun_replacements(survey, name)):
+        return False
+    # If the serving cluster has all of its writes, a rebuild would stop that cluster for nothing.
+    return has_other_writes(name, volume, serving, inspector)
 
 
 def _find_begun_replacements(survey: Survey, name: str) -> list[Replacement]:
@@ -210,7 +222,11 @@ def _find_begun_replacements(survey: Survey, name: str) -> list[Replacement]:
 
 
 def _can_start_help(survey: Survey, replica: Replica) -> bool:
-    return needs_new_pod(survey, replica) or replica.log.is_out_of_space or is_waiting_needlessly(survey, replica)
+    """Return whether a new pod may serve with the data that the member has."""
+    # A volume that is still full has been refused before, so this one has been enlarged since.
+    if replica.log.is_out_of_space:
+        return True
+    return needs_new_pod(survey, replica) or is_waiting_needlessly(survey, replica)
 
 
 def _ask_for_survivor(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> Problem:
@@ -220,7 +236,8 @@ def _ask_for_survivor(name: str, volume: Volume, serving: Replica, inspector: In
     if inspector.is_ahead_of(name, serving.name):
         finding = f"The volume of {name} has writes that the serving cluster lacks."
         complete = name
-    if lacking := find_lacking(served.keyless, volume.keyless):
+    lacking = find_lacking(served.keyless, volume.keyless)
+    if lacking:
         finding = lines(finding, describe_keyless(serving.name, name, lacking))
     volumes = {name: volume, serving.name: served}
     return ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)
@@ -254,6 +271,7 @@ def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_si
     refuse_if(check_storage(survey, joiners))
     problems = []
     for name, room in inspector.rooms(joiners).items():
+        # The old files stay on the volume, beside the new database and two files of the WAL.
         problems += check_volume_room(survey.replicas[name], room, database_size + 2 * SEGMENT, "a new member")
     refuse_if(problems)
 

@@ -29,8 +29,11 @@ def check_staged_image(survey: Survey, restarted: Collection[str]) -> Iterator[P
         setting = f"`partition: {partition}`"
         to_continue = "set the partition to 0"
         is_staged = workload.status.get("currentRevision", workload.revision) != workload.revision
+        # Only an old pod shows the earlier image. Without one, the staged template may have another.
         has_same_image = bool(pods) and not images
-        held_back = list(survey.replicas)[:partition] if is_staged and not has_same_image else []
+        held_back = []
+        if is_staged and not has_same_image:
+            held_back = list(survey.replicas)[:partition]
 
     affected = ", ".join(name for name in held_back if name in restarted)
     if not affected:
@@ -71,13 +74,14 @@ def _list_outdated_pods(survey: Survey) -> list[Pod]:
         pod = replica.pod
         if pod is None or pod.labels.get(REVISION_LABEL) in (None, survey.workload.revision):
             continue
+        # A parked pod has Requorum's placeholder as its image. Neither kind of image is one to go back to.
         if not pod.is_parked and pod.holdup.reason not in PULL_FAILURES:
             outdated.append(pod)
     return outdated
 
 
 def _has_other_image(workload: Workload, pod: Pod) -> bool:
-    """An admission webhook may have changed the registry of the pod's image, or added its digest."""
+    """Compare a pod's image with the template's. An admission webhook may have changed its registry, or added a digest."""
     wanted = workload.container["image"].rpartition("/")[2]
     present = pod.container["image"].rpartition("/")[2]
     return wanted not in (present, present.partition("@")[0])

@@ -25,10 +25,12 @@ def find_unknown_settings(survey: Survey) -> set[str]:
     unknown = set()
     all_settings = [replica.settings for replica in survey.replicas.values()]
     for settings in all_settings:
+        # Only an absolute path shows on which volume the files are.
         if not settings.data_dir.startswith("/"):
             unknown.add("data-dir")
         if not settings.is_known("wal-dir") or not settings.get("wal-dir", "/").startswith("/"):
             unknown.add("wal-dir")
+        # A name or a URL that several pods share cannot tell their members apart.
         if not settings.name or sum(other.name == settings.name for other in all_settings) > 1:
             unknown.add("name")
         if not settings.peer_urls or sum(other.peer_urls == settings.peer_urls for other in all_settings) > 1:
@@ -37,7 +39,9 @@ def find_unknown_settings(survey: Survey) -> set[str]:
 
 
 def check_settings(survey: Survey) -> Iterator[Problem]:
-    if unknown := find_unknown_settings(survey):
+    """Yield the settings that are unknown, or with which a new pod would not start as its member."""
+    unknown = find_unknown_settings(survey)
+    if unknown:
         summary = f"Neither etcd's log nor the pods show a fixed value of these settings: {', '.join(sorted(unknown))}."
         remedy = "Give them under `statefulset.settings` in the inventory. `$HOSTNAME` stands for the pod's name."
         if "wal-dir" in unknown:
@@ -46,9 +50,7 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
             summary += f" A temporary pod could not read the template's variables and files: {survey.settings_obstacle}"
         yield Problem("config-setting-missing", "", summary, remedy)
     yield from _check_pending_changes(survey)
-    all_settings = [replica.settings for replica in survey.replicas.values()]
-    is_forced = len(all_settings) > 1 and all_settings[0].is_forced
-    if is_forced and all(replica.claims for replica in survey.replicas.values()):  # Other pods are never started.
+    if _would_force_each_pod(survey):
         summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."
         remedy = (
             "Remove that setting from the StatefulSet, and rerun. If a script sets it only under a condition that does "
@@ -57,8 +59,18 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
         yield Problem("config-sets-force", "", summary, remedy)
 
 
+def _would_force_each_pod(survey: Survey) -> bool:
+    replicas = list(survey.replicas.values())
+    if len(replicas) < 2:  # A single member is a cluster of its own anyway.
+        return False
+    # Requorum never starts a pod without a claim, and a change of the template would delete that pod's data.
+    if not all(replica.claims for replica in replicas):
+        return False
+    return replicas[0].settings.is_forced
+
+
 def _check_pending_changes(survey: Survey) -> Iterator[Problem]:
-    """A new pod would not find restored data that is put where the old pod had it."""
+    """Yield the settings that a new pod would get differently. It would not find data that is restored to the old place."""
     for name, replica in survey.replicas.items():
         for flag, value in find_pending_changes(survey.workload.observed, name, replica.settings).items():
             summary = (
@@ -145,6 +157,7 @@ def has_pod_that_restores(survey: Survey) -> bool:
 
 
 def check_scaling(workload: Workload) -> Iterator[Problem]:
+    """Yield a problem if scaling to zero could delete the claims. A rebuild sets `Retain`, but a sync can undo that."""
     if workload.deletes_claims_when_scaled and describe_gitops(workload):
         summary = (
             "The StatefulSet has `whenScaled: Delete`, and its GitOps controller could restore that at zero replicas."
@@ -154,6 +167,7 @@ def check_scaling(workload: Workload) -> Iterator[Problem]:
 
 
 def check_version(name: str, version: str) -> Iterator[Problem]:
+    # A replaced member joins as a learner.
     if not capabilities(version).has_learners:
         summary = f"It has etcd {version or 'of an unknown version'}. In a StatefulSet, Requorum needs 3.4 or later."
         remedy = "Copy the volumes, and make a snapshot with `requorum salvage`."
@@ -169,11 +183,14 @@ def describe_gitops(workload: Workload) -> str:
     """Return which controller may revert a change of the replicas, and how to pause it; empty if none is known."""
     marks = workload.labels | workload.annotations
     tracked = marks.get("argocd.argoproj.io/instance") or marks.get("argocd.argoproj.io/tracking-id", "")
-    if application := tracked.partition(":")[0].replace("_", "/"):
+    # A tracking ID begins with `NAMESPACE_APPLICATION:` or `APPLICATION:`, and the command takes a slash instead.
+    application = tracked.partition(":")[0].replace("_", "/")
+    if application:
         pause = ["argocd", "app", "set", application, "--sync-policy", "none"]
         return lines("Argo CD manages this StatefulSet. Pause its automatic sync:", command(shlex.join(pause)))
     for group, kind in (("helm", "helmrelease"), ("kustomize", "kustomization")):
-        if name := marks.get(f"{group}.toolkit.fluxcd.io/name"):
+        name = marks.get(f"{group}.toolkit.fluxcd.io/name")
+        if name:
             namespace = marks.get(f"{group}.toolkit.fluxcd.io/namespace", "flux-system")
             pause = ["flux", "suspend", kind, name, "-n", namespace]
             if workload.target.context:

@@ -113,6 +113,7 @@ class Work:
 
     @property
     def stops_all(self) -> bool:
+        """It is a rebuild whose restored members have not begun to start."""
         return self.rebuild is not None and self.rebuild.stage != "starting"
 
     @property
