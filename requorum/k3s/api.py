@@ -28,9 +28,13 @@ class Servers:
 
     def problems(self, host: str = "") -> list[Problem]:
         """Return the problems of one server, or those of the whole cluster."""
-        names = self.run.inventory.host_names
-        problems = self.run.current_diagnosis.problems
-        return [problem for problem in problems if (problem.host if problem.host in names else "") == host]
+        problems = []
+        for problem in self.run.current_diagnosis.problems:
+            # A member that is not in the inventory has no check of its own, so its problem is the cluster's.
+            owner = problem.host if problem.host in self.run.inventory.host_names else ""
+            if owner == host:
+                problems.append(problem)
+        return problems
 
     def can_bootstrap(self, host: str) -> bool:
         """Return whether a server would bootstrap a second cluster if it lost its data."""

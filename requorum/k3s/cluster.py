@@ -49,7 +49,8 @@ class Advice(Description[K3sRun]):
 
     def inputs(self) -> Iterator[Item]:
         diagnosis = self.run.current_diagnosis
-        if diagnosis.loss and diagnosis.verdict is not Verdict.LOST:  # The last block has that of a lost quorum.
+        # After a lost quorum, the last block of the output already states the loss.
+        if diagnosis.loss and diagnosis.verdict is not Verdict.LOST:
             yield "data loss", diagnosis.loss
 
     def explain_verdict(self) -> str:
@@ -114,9 +115,14 @@ class K3sCluster(ManagedCluster[K3sRun]):
         cells = dict.fromkeys(("version", "unit", "etcd", "data", "revision", "history"), "-")
         if server is None:
             return cells | {"etcd": "unreachable" if name in self.run.survey.unreachable else "-"}
-        etcd = "not serving" if server.is_running else "stopped"
-        if server.is_serving or server.api.error:
-            etcd = "cannot ask" if server.api.error else "serving"
+        if server.api.error:
+            etcd = "cannot ask"
+        elif server.is_serving:
+            etcd = "serving"
+        elif server.is_running:
+            etcd = "not serving"
+        else:
+            etcd = "stopped"
         cells.update(version=server.version or "-", unit=server.unit_state, etcd=etcd)
         cells.update(self.run.data.get(name, {}))
         if not server.has_data:
@@ -133,7 +139,8 @@ class K3sCluster(ManagedCluster[K3sRun]):
         diagnosis = self.run.current_diagnosis
         status = ClusterStatus(diagnosis.verdict.value)
         serving = [self.run.survey.servers[name] for name in diagnosis.members]
-        if not serving or (members := serving[0].api.members) is None:
+        members = serving[0].api.members if serving else None
+        if members is None:
             return status
         return replace(
             status,

@@ -57,6 +57,10 @@ class Instructions:
     work: Work
 
     def next_stage(self) -> Stage:
+        """Return the first stage of what is left. The operator plans again after it, so each stage rests on a new survey.
+
+        A server that lacks the cluster's token gets it in a stage of its own, before it has to start.
+        """
         work = self.work
         if work.salvage:
             return self._make_snapshot(work.salvage)
@@ -64,6 +68,7 @@ class Instructions:
             return self._copy_token(work.kept) or self._restore()
         if work.alarms:
             return self._end_alarm()
+        # Only a quorum can remove and add members, so every start comes before the first rejoin.
         has_quorum = self._anchor.is_serving
         if work.starts or not has_quorum:
             return self._copy_token(self._list_wrong_tokens()) or self._start()
@@ -84,6 +89,7 @@ class Instructions:
         purpose = (
             f"The snapshot must first be rewritten, as {salvage.output}, with a revision that is safe for Kubernetes."
         )
+        # No snapshot was given, so one is made from the servers' files. It would lack what a running server writes later.
         if not self.work.snapshot_sha256:
             purpose = lines(
                 "Stop every server, and make a snapshot from their files. Kubernetes's API is down until the restore.",
@@ -102,32 +108,51 @@ class Instructions:
         others = self._servers(self.work.rejoins)
         upload = f"/var/tmp/requorum-{self.work.snapshot_sha256[:12]}.db"
         blocks = [format_block("", [self._upload(target.name, self.work.snapshot, upload)])]
-        blocks += [format_block(server.name, self._set_aside(server, self._point(server, target))) for server in others]
-        preparation = [*self._provide_token(target), *self._provide_quota(target)]
-        if "token" not in target.entries and (source := self._find_token(target)):  # A reset looks for this file.
-            preparation.append(shlex.join(["install", "-D", "-m", "600", source, f"{settings.server_dir}/token"]))
-        if not settings.join_url:  # If the reset fails, even its own address keeps it from bootstrapping.
-            preparation += self._point(target, others[0] if others else target)
-        reset = [settings.program, "server", *(f"--{name}={value}" for name, value in settings.flags)]
-        reset += ["--server=", "--etcd-s3=false", "--cluster-reset", f"--cluster-reset-restore-path={upload}"]
-        sourced = "".join(f". {shlex.quote(path)} && " for path in settings.environment_files)
-        log = shlex.quote(target.locate_reset_log(self.work.snapshot_sha256))
-        preparation.append(f"mkdir -p {shlex.quote(settings.server_dir)}/db")
+        for server in others:
+            blocks.append(format_block(server.name, self._set_aside(server, self._point(server, target))))
         commands = [
+            # The target keeps its data unless the whole snapshot has arrived.
             f"echo '{self.work.snapshot_sha256}  {upload}' | sha256sum -c",
-            *self._set_aside(target, preparation),
-            f"(set -a && {sourced}{shlex.join(reset)} > {log} 2>&1; tail -n 3 {log})",
-            f"grep -qF {shlex.quote(RESET_DONE)} {log}",
+            *self._set_aside(target, self._prepare_reset(target, others)),
+            *self._reset(target, upload),
             f"systemctl start --no-block {settings.unit}",
         ]
+        version = f" ({target.version})" if target.version else ""
         purpose = lines(
-            f"Restore {self.work.snapshot} on {target.name}{f' ({target.version})' if target.version else ''}.",
+            f"Restore {self.work.snapshot} on {target.name}{version}.",
             "The token fits the snapshot." if self.work.token else "",
             "The other servers' data is moved aside first, so that the old cluster cannot come back." if others else "",
             f"When every server is back, restart {settings.distribution.program}-agent on the agents.",
             self._describe_lost(),
         )
         return Stage(purpose, [*blocks, format_block(target.name, commands), self._plan_again(keeps_flags=False)])
+
+    def _prepare_reset(self, target: Server, others: Sequence[Server]) -> list[str]:
+        """Return the commands that give a server the files and settings that a reset needs."""
+        settings = target.settings
+        commands = [*self._provide_token(target), *self._provide_quota(target)]
+        token_file = self._find_token(target)
+        if token_file and "token" not in target.entries:  # A reset looks for this file.
+            commands.append(shlex.join(["install", "-D", "-m", "600", token_file, f"{settings.server_dir}/token"]))
+        if not settings.join_url:  # If the reset fails, even its own address keeps it from bootstrapping.
+            commands += self._point(target, others[0] if others else target)
+        commands.append(f"mkdir -p {shlex.quote(settings.server_dir)}/db")
+        return commands
+
+    def _reset(self, target: Server, upload: str) -> list[str]:
+        """Return the commands that restore the uploaded snapshot, and fail unless that has succeeded."""
+        settings = target.settings
+        reset = [settings.program, "server", *(f"--{name}={value}" for name, value in settings.flags)]
+        # k3s refuses a reset while `server` is set. If S3 is configured, it would look for the snapshot there.
+        reset += ["--server=", "--etcd-s3=false", "--cluster-reset", f"--cluster-reset-restore-path={upload}"]
+        # A root shell lacks the unit's variables, among which the token may be.
+        sourced = "".join(f". {shlex.quote(path)} && " for path in settings.environment_files)
+        log = shlex.quote(target.locate_reset_log(self.work.snapshot_sha256))
+        return [
+            f"(set -a && {sourced}{shlex.join(reset)} > {log} 2>&1; tail -n 3 {log})",
+            # An interrupted reset exits with 0 too.
+            f"grep -qF {shlex.quote(RESET_DONE)} {log}",
+        ]
 
     def _describe_lost(self) -> str:
         if not self.survey.unreachable:
@@ -138,7 +163,7 @@ class Instructions:
         )
 
     def _end_alarm(self) -> Stage:
-        """Under NOSPACE, k3s exits soon after every start, so the request is repeated until etcd is up."""
+        """Return the stage that raises the quota where that is needed, and then disarms NOSPACE."""
         work = self.work
         blocks = self._guard_rejoining()
         for server in self._servers(dict.fromkeys((*work.enlarged, *work.starts))):
@@ -148,6 +173,7 @@ class Instructions:
         for member in work.alarms:
             body = f'{{"action":"DEACTIVATE","memberID":"{member}","alarm":"{NOSPACE}"}}'
             request = _ask(self._anchor, "maintenance/alarm", body)
+            # Under NOSPACE, k3s exits soon after every start, so the request is repeated until etcd is up.
             pause = "[ $SECONDS -lt $end ] || exit; sleep 0.3"
             requests.append(f"(end=$((SECONDS + 120)); until {request}; do {pause}; done)")
         purpose = "The database is below every server's quota, so disarm the alarm."
@@ -174,19 +200,16 @@ class Instructions:
         blocks = []
         purpose = []
         if work.removals:
-            save = [anchor.settings.program, "etcd-snapshot", "save", "--name=before-rejoin"]
-            save += [f"--{name}={value}" for name, value in anchor.settings.flags if name in ("data-dir", "config")]
-            has_server_flag = release_of(anchor.version.removeprefix("v")) >= (1, 30)
-            if has_server_flag and anchor.settings.port not in ("6443", anchor.settings.distribution.join_port):
-                save.append(f"--etcd-server=https://127.0.0.1:{anchor.settings.port}")
-            blocks.append(format_block(anchor.name, [shlex.join(save)]))
+            blocks.append(format_block(anchor.name, [_save_snapshot(anchor)]))
             purpose.append(f"Take a snapshot, and remove these members: {member_names(work.removals)}.")
         for server in joiners:
             preparation = self._point(server, anchor, self._servers(work.kept))
             blocks.append(format_block(server.name, self._set_aside(server, preparation)))
+        # While its old member is listed, k3s rejects a joining server for its duplicate node name.
         removals = [_ask(anchor, "cluster/member/remove", f'{{"ID":"{member.id}"}}') for member in work.removals]
         blocks.append(format_block(anchor.name, removals))
-        for server in joiners[:1]:
+        if joiners:
+            server = joiners[0]  # It joins as a learner, and etcd admits one learner at a time.
             start = f"systemctl start --no-block {server.settings.unit}"
             blocks.append(
                 format_block(server.name, [*self._provide_token(server), *self._provide_quota(server), start])
@@ -194,7 +217,8 @@ class Instructions:
             purpose.append(f"Let {server.name} join as a new member. The cluster keeps serving.")
         if joiners[1:]:
             purpose.append(f"These join in later stages, one at a time: {', '.join(work.rejoins[1:])}.")
-        if gone := [name_node(member.name) for member in work.removals if member.name and not joiners]:
+        gone = [name_node(member.name) for member in work.removals if member.name]
+        if gone and not joiners:
             purpose.append(
                 f"If a server will never return, also delete its Node, and remove it from the inventory: {', '.join(gone)}."
             )
@@ -212,7 +236,9 @@ class Instructions:
             f"Put the cluster's token into {lacking[0].settings.token_copy} on {names_text}, readable only by root."
         )
         commands = []
-        for holder in [server for server in self.survey.servers.values() if self._find_token(server)][:1]:
+        holder = next(filter(self._find_token, self.survey.servers.values()), None)
+        if holder:
+            # The token goes through a pipe, so that it appears in no command.
             read = self._ssh(holder.name, ["cat", self._find_token(holder)])
             for server in lacking:
                 write = self._ssh(server.name, ["install", "-D", "-m", "600", "/dev/stdin", server.settings.token_copy])
@@ -223,6 +249,7 @@ class Instructions:
         """Return the last block. A decision about data must not outlive the stage that carries it out."""
         if keeps_flags:
             return format_block("", [invocation.command("plan")])
+        # A lost host of the inventory is still unreachable in the next plan, which would ask for this flag again.
         lost = tuple(name for name in self.inventory.decisions.lost if name in self.inventory.host_names)
         return format_block("", [invocation.plain("plan", Decisions(lost=lost))])
 
@@ -250,6 +277,7 @@ class Instructions:
         copied = shlex.join(["-C", directory, *(entry for entry in _COPIED if entry in server.entries)])
         return [
             f"test ! -e {aside}",  # The same commands, pasted again later, must not take away the new data.
+            # The server may have been started since the survey.
             *_stop(server, is_certain=True),
             f"mkdir -p {shlex.quote(str(backups))}",
             f'tar -chzf "$(mktemp {archive})" {copied}',
@@ -262,6 +290,7 @@ class Instructions:
         """Return the commands that make a server join the target, unless it already joins that or an accepted one."""
         if any(map(server.joins, (target, *accepted))):
             return []
+        # The peer URL has the address that the servers use among themselves, but it is from etcd's last start.
         address = host_of(target.peer_url) if target.peer_url else ""
         if address not in target.addresses:
             address = target.ssh_address
@@ -269,19 +298,32 @@ class Instructions:
         return _configure(server, "server", f"{url}:{target.settings.port}")
 
     def _needs_token(self, server: Server) -> bool:
+        """Return whether a server is not yet configured with the token that the data needs."""
         wanted = self.work.token
-        return wanted is not None and not (server.settings.token and server.settings.token.fits(wanted))
+        if wanted is None:
+            return False
+        configured = server.settings.token
+        return configured is None or not configured.fits(wanted)
 
     def _list_wrong_tokens(self) -> list[str]:
         """Return the stopped servers that could not decrypt their data. One without a token reads its own file."""
         wanted = self.work.token
-        tokens = {server.name: server.settings.token for server in self._servers(self.work.starts)}
-        return [name for name, token in tokens.items() if wanted and token and token.digest != wanted.digest]
+        if wanted is None:
+            return []
+        names = []
+        for server in self._servers(self.work.starts):
+            configured = server.settings.token
+            if configured and configured.digest != wanted.digest:
+                names.append(server.name)
+        return names
 
     def _find_token(self, server: Server) -> str:
         """Return the server's file that has the cluster's token; empty if there is none."""
         wanted = self.work.token
-        return next((path for path, token in server.settings.token_files.items() if wanted and token.fits(wanted)), "")
+        for path, token in server.settings.token_files.items():
+            if wanted and token.fits(wanted):
+                return path
+        return ""
 
     def _provide_token(self, server: Server) -> list[str]:
         if not self._needs_token(server):
@@ -299,6 +341,7 @@ class Instructions:
     # The commands for the control node
 
     def _upload(self, name: str, path: str, target: str) -> str:
+        # scp would take a name with a colon for a host, and one that begins with a dash for an option.
         source = path if path.startswith("/") else f"./{path}"
         if self.inventory.host(name).is_local:
             return shlex.join(["cp", "-p", source, target])
@@ -325,11 +368,24 @@ class Instructions:
                 yield f'-o{option}="{value}"' if " " in str(value) else f"-o{option}={value}"
 
 
+def _save_snapshot(server: Server) -> str:
+    """Return the command with which a serving server saves a snapshot before the member list changes."""
+    settings = server.settings
+    words = [settings.program, "etcd-snapshot", "save", "--name=before-rejoin"]
+    words += [f"--{name}={value}" for name, value in settings.flags if name in ("data-dir", "config")]
+    # In newer releases, this command asks the running server, and has to be told of an unusual port.
+    has_server_flag = release_of(server.version.removeprefix("v")) >= (1, 30)
+    if has_server_flag and settings.port not in ("6443", settings.distribution.join_port):
+        words.append(f"--etcd-server=https://127.0.0.1:{settings.port}")
+    return shlex.join(words)
+
+
 def _stop(server: Server, *, is_certain: bool = False) -> list[str]:
     """Return the commands that stop a running server. With `is_certain`, also those for one that was found stopped."""
     if not (server.is_running or is_certain):
         return []
     commands = [f"systemctl stop {server.settings.unit}"]
+    # RKE2's etcd is a static pod, which keeps running after the unit has stopped.
     if server.settings.distribution.has_etcd_pod:
         pattern = shlex.quote(f"^etcd --config-file={server.settings.server_dir}/db/etcd/config")
         commands.append(shlex.join(["timeout", "60", "sh", "-c", f"while pkill -f {pattern}; do sleep 1; done"]))
@@ -341,14 +397,18 @@ def _configure(server: Server, name: str, value: str) -> list[str]:
     settings = server.settings
     if name in settings.fixed_by_flag:
         prefix = f"{QUOTA}=" if name == QUOTA else ""
+        # The old value becomes a pattern for sed. An IPv6 address, for example, has brackets.
         old = re.sub(r"[][.*^$|\\]", r"\\\g<0>", prefix + settings.fixed_by_flag[name])
         return [
             shlex.join(["sed", "-i.bak", "--follow-symlinks", f"s|{old}|{prefix}{value}|", settings.unit_file]),
+            # sed succeeds even if it has replaced nothing.
             shlex.join(["grep", "-qF", prefix + value, settings.unit_file]),
             "systemctl daemon-reload",
         ]
     directory = f"{settings.config_file}.d"
+    # The last file in alphabetical order wins.
     file = f"{directory}/{max('zz', settings.last_drop_in)}-requorum-{name}.yaml"
+    # Without the plus sign, this would replace the user's other arguments for etcd.
     line = f'etcd-arg+: ["{QUOTA}={value}"]' if name == QUOTA else f"{name}: {value}"
     return [f"mkdir -p {shlex.quote(directory)}", f"echo {shlex.quote(line)} > {shlex.quote(file)}"]
 

@@ -19,7 +19,7 @@ from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.inventory import Inventory
-from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, call, survey_servers
+from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, server_command, survey_servers
 from requorum.offline.backups.database_file import FileImage, has_checksum
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.inputs import Input, open_inputs
@@ -29,6 +29,7 @@ from requorum.remote.client import BULK_BYTES
 from requorum.remote.probes.database import read_database
 
 _REPLACED = re.compile(rf"/db/({ASIDE_PREFIX}|etcd-old-)")
+"""Matches the data that the printed commands or a restore by k3s have moved aside."""
 _TRANSFER_SECONDS = 3600
 
 
@@ -59,6 +60,7 @@ def is_ahead_of_members(spare: Inspection, members: Sequence[Inspection]) -> boo
     revision = max((member.highest_revision for member in members), default=1)
     if spare.highest_revision != revision:
         return spare.highest_revision > revision
+    # A change of users, roles or leases does not raise the revision.
     level = [member for member in members if member.highest_revision == revision]
     return bool(level) and all(find_lacking(member.last_keyless, spare.last_keyless) for member in level)
 
@@ -73,6 +75,7 @@ class Copies:
 
     @property
     def has_fetched(self) -> bool:
+        """Whether `members` is cached, so that using it transfers nothing."""
         return "members" in vars(self)
 
     @cached_property
@@ -80,26 +83,26 @@ class Copies:
         """The data in the data directories. That of a quorum is fetched last, so that it never seems to be behind."""
         copies = []
         for server in self._survey.servers.values():
-            if not server.has_data or server.is_serving:
-                continue
-            inspection = self._fetch_member(server, server.member_dir, server.name)
-            if inspection.damage and server.is_running:  # A file looks damaged in the middle of a write.
-                first = inspection
-                inspection = self._fetch_member(server, server.member_dir, server.name)
-                if inspection.last > first.last:  # etcd is working on these files.
-                    inspection = replace(inspection, starts="yes", damage=[])
-            copies.append(Copy([server], inspection))
-        return copies + [Copy(group, self._fetch_serving(group[0])) for group in self._survey.groups]
+            if server.has_data and not server.is_serving:
+                copies.append(Copy([server], self._fetch_idle(server)))
+        for group in self._survey.groups:
+            copies.append(Copy(group, self._fetch_serving(group[0])))
+        return copies
 
     @cached_property
     def spares(self) -> list[Copy]:
         """The snapshots and other directories that are ahead of the members, or all of them if no database is intact."""
-        serving = [server.revision for group in self._survey.groups for server in group]
+        serving = [server.revision for server in self._survey.servers.values() if server.is_serving]
+        # A salvage can replay the members' WALs on an older database if none of their own is intact.
         needs_base = not serving and all(copy.inspection.database.damage for copy in self.members)
         copies = []
         for server in self._survey.servers.values():
             for path in filter(None, (*server.nearby, server.snapshot)):
-                if serving and (_REPLACED.search(path) or self._peek_revision(server, path) <= max(serving)):
+                # The operator has chosen the serving cluster over this data, and is not asked again.
+                if serving and _REPLACED.search(path):
+                    continue
+                # Otherwise every check of a healthy cluster would transfer its snapshots.
+                if serving and self._peek_revision(server, path) <= max(serving):
                     continue
                 inspection = self._fetch_spare(server, path)
                 if inspection and (needs_base or self._is_ahead(inspection, serving)):
@@ -131,8 +134,22 @@ class Copies:
     def _fetch_member(self, server: Server, directory: str, label: str) -> Inspection:
         return inspect_input(self._fetch_files(server, directory, label), self._cleanup)
 
+    def _fetch_idle(self, server: Server) -> Inspection:
+        """Return the data of a server that does not serve."""
+        first = self._fetch_member(server, server.member_dir, server.name)
+        if not first.damage or not server.is_running:
+            return first
+        # A file looks damaged in the middle of a write. If the WAL has grown since, etcd is working on these files.
+        second = self._fetch_member(server, server.member_dir, server.name)
+        if second.last > first.last:
+            return replace(second, starts="yes", damage=[])
+        return second
+
     def _fetch_serving(self, server: Server) -> Inspection:
-        database = self._fetch(server, call("send_snapshot", server.settings.server_dir, server.gateway), "db")
+        """Return a serving member's WAL with a snapshot, because its database file changes while it is copied."""
+        database = self._fetch(
+            server, server_command("send_snapshot", server.settings.server_dir, server.gateway), "db"
+        )
         with database.open("rb") as file:
             if not has_checksum(FileImage(file), database.stat().st_size):
                 advice = "Run this command again."
@@ -141,7 +158,7 @@ class Copies:
         return inspect_input(replace(source, database=database), self._cleanup)
 
     def _fetch_files(self, server: Server, directory: str, label: str, *options: str) -> Input:
-        archive = self._fetch(server, call("send_member", directory, *options), "member.tar.gz")
+        archive = self._fetch(server, server_command("send_member", directory, *options), "member.tar.gz")
         source = self._cleanup.enter_context(open_inputs([archive]))[0]
         folders = {part: f"{server.name}:{directory}/{part}" for part in ("snap", "wal")}
         return replace(source, label=label, kind="member", folders=folders, notes=())
@@ -150,7 +167,7 @@ class Copies:
         path = Path(tempfile.mkdtemp(dir=self._directory), name)
         try:
             self._remotes[server.name].fetch(script, path, seconds=_TRANSFER_SECONDS, size=BULK_BYTES)
-        except LocalDiskFullError:
+        except LocalDiskFullError:  # The control node is at fault, so the server must not be offered as lost.
             raise
         except RemoteError as error:
             remedy = "Run this command again. If its disk has failed, power the host off, and then declare it lost."

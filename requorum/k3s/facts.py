@@ -6,13 +6,12 @@ import base64
 import json
 import posixpath
 import re
-import shlex
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
-from requorum.common.shell import shell_script
+from requorum.common.shell import call, shell_script
 from requorum.common.threads import read_each
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.responses import Api, parse_list, parse_status
@@ -44,11 +43,11 @@ _NOT_SERVING = re.compile(
 _UNASKED = Api(None, None, linear=False, error="")
 
 
-def call(function: str, *arguments: str) -> str:
+def server_command(function: str, *arguments: str) -> str:
     """Return the command that runs a function of server.sh."""
     heading = f"#: {function.replace('_', ' ')}"
     functions = shell_script("remote/probes/unmounted.sh") + shell_script("k3s/server.sh")
-    return f"{heading}\n{functions}{shlex.join([function, *arguments])}"
+    return f"{heading}\n{functions}{call(function, *arguments)}"
 
 
 @dataclass(frozen=True)
@@ -99,6 +98,7 @@ class Server:
 
     @property
     def is_serving(self) -> bool:
+        """It has quorum and its files. An etcd that runs on deleted files still answers, but only until it stops."""
         return self.api.is_healthy and self.has_data and not self.deleted_files
 
     @property
@@ -111,6 +111,7 @@ class Server:
 
     @property
     def has_sqlite(self) -> bool:
+        """It runs on SQLite. k3s ignores that file if it has etcd's data, or is configured for etcd."""
         return "db/state.db" in self.entries and not self.has_data and not self.settings.uses_etcd
 
     def joins(self, other: Server) -> bool:
@@ -154,39 +155,43 @@ def survey_servers(remotes: Mapping[str, Remote], inventory: Inventory) -> Surve
             return as_unreachable(name, error)
 
     deadline = time.monotonic() + SETTLE_SECONDS
-    found = read_each(remotes, attempt)
-    servers = {name: server for name, server in found.items() if isinstance(server, Server)}
-    while time.monotonic() < deadline and any(one.is_starting and not one.is_serving for one in servers.values()):
+    outcomes = read_each(remotes, attempt)
+    while True:
+        servers = {name: server for name, server in outcomes.items() if isinstance(server, Server)}
+        is_settling = any(server.is_starting and not server.is_serving for server in servers.values())
+        if not is_settling or time.monotonic() >= deadline:
+            break
         time.sleep(1)
-        found |= read_each(servers, attempt)
-        servers = {name: server for name, server in found.items() if isinstance(server, Server)}
+        # All servers are read again, because the one that starts may give the others their quorum.
+        outcomes |= read_each(servers, attempt)
     return Survey(
-        read_each(servers, lambda name: _complete(remotes[name], servers[name], list(servers.values()))),
-        {name: host for name, host in found.items() if isinstance(host, UnreachableHost)},
-        {name: reason for name, reason in found.items() if isinstance(reason, str)},
+        servers=read_each(servers, lambda name: _complete(remotes[name], servers[name], list(servers.values()))),
+        unreachable={name: host for name, host in outcomes.items() if isinstance(host, UnreachableHost)},
+        unknown={name: reason for name, reason in outcomes.items() if isinstance(reason, str)},
     )
 
 
 def read_server(remote: Remote, program: str, unit: str) -> Server:
-    """Raises SettingsError and RemoteError."""
+    """Read a server's settings and files, and ask its etcd. Raises SettingsError and RemoteError."""
     settings = read_settings(remote, program, unit)
-    command = call("describe_server", settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX)
+    command = server_command(
+        "describe_server", settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX
+    )
     asked_at = time.time()
     server = _parse_server(remote, settings, remote.run(harmless(command)).stdout, asked_at)
     if server.is_running and server.has_data:
-        return _with_answers(server, remote.run(call("ask_status", settings.server_dir, server.gateway)).stdout)
+        answers = remote.run(server_command("ask_status", settings.server_dir, server.gateway)).stdout
+        return _with_answers(server, answers)
     return server
 
 
 def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: float) -> Server:
+    """Parse the output of `describe_server`."""
     lists = grouped(line.partition("=")[::2] for line in output.splitlines())
-    values = {key: found[-1].strip() for key, found in lists.items()}
-    deleted = {}
-    for line in lists.get("open", ()):
-        if file := re.fullmatch(r"(\S+) .*/member/(snap/db|wal/[0-9a-f-]+\.wal) \(deleted\)", line):
-            deleted[file[2]] = file[1]
+    values = {key: printed[-1].strip() for key, printed in lists.items()}
     state = "restarting" if values.get("SubState") == "auto-restart" else values.get("ActiveState", "")
     is_young = values.get("age", "").isdecimal() and int(values["age"]) < SETTLE_SECONDS
+    # Current versions serve the JSON gateway on a port of its own.
     client_urls = values.get("listen-client-http-urls") or values.get("listen-client-urls", "")
     local_urls = [url for url in client_urls.split(",") if url and host_of(url) in THIS_MACHINE]
     peer_urls = [
@@ -207,13 +212,24 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
         peer_url=next(iter(peer_urls), ""),
         gateway=next(iter(local_urls), "https://127.0.0.1:2379"),
         running_quota=parse_quota(values.get("quota-backend-bytes", "0")),
-        deleted_files=deleted if "snap/db" in deleted else {},
+        deleted_files=_parse_deleted_files(lists.get("open", ())),
         nearby=tuple(lists.get("nearby", ())),
         snapshot=values.get("snapshot", ""),
         reset_logs=tuple(lists.get("reset", ())),
         next_aside=int(values.get("aside", "1")),
         clock_offset=int(values["clock"]) - asked_at if values.get("clock", "").isdecimal() else 0.0,
     )
+
+
+def _parse_deleted_files(open_files: Sequence[str]) -> dict[str, str]:
+    """Return `Server.deleted_files`, given each file descriptor in /proc with its target."""
+    deleted = {}
+    for line in open_files:
+        file = re.fullmatch(r"(?P<descriptor>\S+) .*/member/(?P<path>snap/db|wal/[0-9a-f-]+\.wal) \(deleted\)", line)
+        if file:
+            deleted[file["path"]] = file["descriptor"]
+    # etcd deletes old files of its WAL by itself, so only a deleted database shows that the data is gone.
+    return deleted if "snap/db" in deleted else {}
 
 
 def _with_answers(server: Server, output: str) -> Server:
@@ -223,9 +239,11 @@ def _with_answers(server: Server, output: str) -> Server:
     for line in output.splitlines():
         topic, _, rest = line.partition("=")
         code, _, text = rest.partition(" ")
+        # curl also exits with 0 if etcd answers with an error. Only a real answer has a header.
         if code == "0" and '"header"' in text:
             answers[topic] = text
         elif code not in _NO_ANSWER and not _NOT_SERVING.search(text):
+            # This may be a refused login or certificate, behind which the member serves. The first such error is kept.
             error = error or text.strip()[:200] or f"curl exited with {code}"
     try:
         status = parse_status(f'[{{"Status": {answers["status"]}}}]') if "status" in answers else None
@@ -244,7 +262,8 @@ def read_token_digests(inspection: Inspection) -> tuple[str, ...]:
     store = inspection.database.store
     if store is None or inspection.database.damage:
         return ()
-    return _name_digests([found.key for found in store.between(BOOTSTRAP_PREFIX, b"/bootstrap0")])
+    # "0" follows "/" in ASCII, so this range has every key with the prefix.
+    return _name_digests([record.key for record in store.between(BOOTSTRAP_PREFIX, b"/bootstrap0")])
 
 
 def name_node(member_name: str) -> str:
@@ -258,6 +277,7 @@ def _name_digests(keys: Sequence[bytes]) -> tuple[str, ...]:
 
 
 def _identify_cluster(server: Server) -> tuple[int, ...]:
+    """Return the IDs of a cluster and its members. One that an emptied server bootstraps can have the old cluster ID."""
     members = server.api.members
     return (members.cluster_id, *sorted(member.id for member in members.members)) if members else ()
 
@@ -266,13 +286,16 @@ def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Serv
     """Add the checksum of a serving member's keys, or the crash of one that does not answer."""
     directory = server.settings.server_dir
     if server.has_data and server.api.status is None and not server.api.error:
-        command = call("find_crash", directory, server.settings.unit, CRASH_LINES)
+        command = server_command("find_crash", directory, server.settings.unit, CRASH_LINES)
         return replace(server, crash=parse_crash(remote.run(command).stdout))
-    peers = [peer for peer in servers if peer.is_serving and _identify_cluster(peer) == _identify_cluster(server)]
-    if not server.is_serving or len(peers) == 1:
+    if not server.is_serving:
         return server
+    peers = [peer for peer in servers if peer.is_serving and _identify_cluster(peer) == _identify_cluster(server)]
+    if len(peers) == 1:  # There is no other member to compare it with.
+        return server
+    # Clients keep writing, so the checksums are comparable only at one common revision.
     revision = max(peer.revision for peer in peers)
-    result = remote.run(harmless(call("sum_keys", directory, server.gateway, str(revision))), seconds=70)
+    result = remote.run(harmless(server_command("sum_keys", directory, server.gateway, str(revision))), seconds=70)
     if result.exit:
         return replace(server, api=replace(server.api, error=f"it did not list its keys at revision {revision}"))
     return replace(server, checksum=result.stdout.strip())

@@ -40,6 +40,7 @@ def check_survey(survey: Survey, inventory: Inventory) -> list[Problem]:
         for name, host in survey.unreachable.items():
             problems.append(Problem("no-host-reachable", name, f"It is unreachable: {host.reason}", host.advice))
         return problems or [Problem("no-host-reachable", "", "No server could be surveyed.")]
+    # Beside servers with etcd's data, one on SQLite is only an emptied member, which can rejoin.
     if not any(server.has_data for server in survey.servers.values()):
         for name, server in survey.servers.items():
             if server.has_sqlite:
@@ -48,15 +49,18 @@ def check_survey(survey: Survey, inventory: Inventory) -> list[Problem]:
     for server in survey.servers.values():
         if server.api.error:  # By a wrong clock, curl and etcd reject good certificates.
             problems += check_offset(server.name, server.clock_offset)
-        if problem := _check_server(server):
+        problem = _check_server(server)
+        if problem:
             problems.append(problem)
     return problems
 
 
 def _check_server(server: Server) -> Problem | None:
+    """Return the most urgent reason why a server's data cannot be judged yet."""
     name = server.name
     settings = server.settings
     saved = posixpath.join(settings.server_dir, _SAVED)
+    # Any other advice could stop the process. Once the files are saved, they are judged like other misplaced data.
     if server.deleted_files and saved not in server.nearby:
         commands = [shlex.join(["mkdir", "-m", "700", "-p", f"{saved}/snap", f"{saved}/wal"])]
         commands += [shlex.join(["cp", file, f"{saved}/{path}"]) for path, file in sorted(server.deleted_files.items())]
@@ -68,6 +72,7 @@ def _check_server(server: Server) -> Problem | None:
         return Problem(
             "data-dir-deleted", name, "etcd's files were deleted, and only its process still has them.", remedy
         )
+    # The server looks emptied, although its disk may have the newest data.
     if server.unmounted:
         summary = f"etcd's data belongs on {', '.join(server.unmounted)}, which is not mounted."
         return Problem("data-inaccessible", name, summary, f"Stop {settings.unit} there, and mount that disk.")
@@ -90,11 +95,14 @@ def find_fault(copy: Copy, members: Sequence[Member | DbMember], survey: Survey)
     inspection = copy.inspection
     if inspection.starts != "yes":
         return Problem("data-damaged", server.name, lines(*inspection.damage))
+    # k3s writes the tombstone when it learns of its removal. A server that was down at that time has none.
     if "db/etcd/tombstone" in server.entries or inspection.member_id not in {member.id for member in members}:
         return Problem("member-removed", server.name, "Its member was removed from the cluster.")
+    # etcd can fail on data in which Requorum's readers find no damage.
     if server.crash:
         return Problem("data-damaged", server.name, f"etcd exits on this data: {server.crash.message}")
     address = _find_member_address(copy)
+    # A copy of another server's data would run under that server's member ID.
     for other in survey.servers.values():
         if address in other.addresses and address not in server.addresses:
             return Problem(
@@ -104,14 +112,18 @@ def find_fault(copy: Copy, members: Sequence[Member | DbMember], survey: Survey)
 
 
 def _find_member_address(copy: Copy) -> str:
-    own = [member for member in copy.inspection.members if member.id == copy.inspection.member_id]
-    return next((host_of(url) for member in own for url in member.peer_urls), "")
+    """Return the peer address that the data lists for its own member; empty if it lists none."""
+    for member in copy.inspection.members:
+        if member.id == copy.inspection.member_id and member.peer_urls:
+            return host_of(member.peer_urls[0])
+    return ""
 
 
 def find_obstacle(copy: Copy) -> Problem | None:
     """Return the cause outside etcd that keeps a server with intact data from serving."""
     server = copy.server
     address = _find_member_address(copy)
+    # An address that could not be read, from the data or from the host, is no evidence of a change.
     if address and server.addresses and address not in server.addresses:
         flags = Decisions(replace=(server.name,))
         summary = f"Its member has the address {address}, which the host no longer has."
@@ -129,7 +141,12 @@ def _check_space(server: Server, needed: int) -> Problem | None:
 
 def check_joiner(server: Server, serving: Sequence[Server], database_size: int) -> list[Problem]:
     """Return why a server cannot take the cluster's data. Its old data stays on the same disk."""
-    problems = list(filter(None, [_check_space(server, database_size + 2 * SEGMENT)]))
+    problems = []
+    # etcd allocates the current file of its WAL and the next one.
+    lack_of_space = _check_space(server, database_size + 2 * SEGMENT)
+    if lack_of_space:
+        problems.append(lack_of_space)
+    # A reinstalled host may have got another release. A version that is unknown is not compared.
     releases = {release_of(other.version.removeprefix("v")) for other in serving if other.version}
     if server.version and releases and release_of(server.version.removeprefix("v")) not in releases:
         name = server.settings.distribution.name
@@ -140,11 +157,15 @@ def check_joiner(server: Server, serving: Sequence[Server], database_size: int) 
 
 
 def describe_emptied(server: Server, copies: Copies) -> Problem:
-    damage = []
+    """Return the finding for a server in whose data no write of a client was found."""
+    # Its files may be too damaged to show any write.
     if server.has_data:
-        damage = [text for copy in copies.members if server in copy.servers for text in copy.inspection.damage]
-    if damage and not server.is_serving:
-        return Problem("data-damaged", server.name, lines(*damage))
+        damage: list[str] = []
+        for copy in copies.members:
+            if server in copy.servers:
+                damage += copy.inspection.damage
+        if damage and not server.is_serving:
+            return Problem("data-damaged", server.name, lines(*damage))
     summary = "It has none of the cluster's data."
     if server.has_sqlite:
         summary += " It has a separate cluster in SQLite, whose objects will not be in this one."

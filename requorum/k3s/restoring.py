@@ -44,20 +44,24 @@ class Given:
     @property
     def is_bumped(self) -> bool:
         """Nothing was written to it since its revision was bumped."""
+        # A bump raises the revision by about `MARGIN` without writing a key. The next write closes that gap.
         return self.snapshot.revision - self.snapshot.last_record > MARGIN // 2
 
     def is_bumped_above(self, revision: int) -> bool:
+        """Return whether the bump also clears this revision, which an earlier restore may have bumped already."""
         return self.is_bumped and self.snapshot.revision - revision > MARGIN // 2
 
     @property
     def unbumped_revision(self) -> int:
+        """The revision to compare with the servers' data. The bump would hide that they have later writes."""
         return self.snapshot.revision - MARGIN if self.is_bumped else self.snapshot.revision
 
 
 def open_given(path: Path, identities: Sequence[Path], cleanup: ExitStack) -> Given:
-    """Raises SnapshotError and RefusalError."""
+    """Read the file that `--restore` names. Raises SnapshotError and RefusalError."""
     sources = cleanup.enter_context(open_inputs([path], identities))
     source = sources[0]
+    # A reset takes one database. It would ignore the writes in a member's WAL.
     if len(sources) > 1 or source.database is None or source.kind == "member":
         salvage = invocation.subcommand(
             invocation.join(["salvage", str(path), "-o", str(find_unused_output()), "--bump"])
@@ -67,20 +71,17 @@ def open_given(path: Path, identities: Sequence[Path], cleanup: ExitStack) -> Gi
     snapshot = read_file(source.database, str(path))
     inspection = inspect_input(source, cleanup)
     has_alarm = bool(inspection.database.summary and inspection.database.summary.alarms)
-    return Given(snapshot, inspection, snapshot.has_checksum and source.database.samefile(path) and not has_alarm)
+    # A compressed or encrypted snapshot has been unpacked into another file.
+    is_plain = snapshot.has_checksum and source.database.samefile(path) and not has_alarm
+    return Given(snapshot, inspection, is_plain)
 
 
 def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
     """Return what the restore loses. Raises RefusalError unless the operator has accepted that."""
     written = [copy.inspection for copy in (*copies.members, *copies.spares) if has_known_writes(copy.inspection)]
     relations = Histories([given.inspection, *written])
-    ahead = []
-    for history in Histories(written).choices if written else ():
-        is_unrelated = (
-            not given.is_bumped and relations.relation(given.inspection, history.newest) is Relation.DIFFERENT
-        )
-        if is_unrelated or _find_last_revision(history) > given.unbumped_revision or _has_later_keyless(history, given):
-            ahead.append(history.newest.source.label)
+    histories = Histories(written).choices if written else ()
+    ahead = [history.newest.source.label for history in histories if _has_other_writes(history, given, relations)]
     if not ahead:
         return "No server that was read has a write that the snapshot lacks."
     loss = f"{given.snapshot.label} lacks writes that are in the data on {', '.join(ahead)}."
@@ -96,10 +97,22 @@ def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
     raise RefusalError([Problem("restore-would-lose-data", "", loss, remedy, flags, Evidence.OPERATOR_REQUEST)])
 
 
+def _has_other_writes(history: History, given: Given, relations: Histories) -> bool:
+    """Return whether the servers' data of one history has writes that the snapshot lacks."""
+    # Another history is lost whatever its revision is. A bumped snapshot has been rewritten, so it is judged only by
+    # the comparisons below.
+    if not given.is_bumped and relations.relation(given.inspection, history.newest) is Relation.DIFFERENT:
+        return True
+    if _find_last_revision(history) > given.unbumped_revision:
+        return True
+    # A change of users, roles or leases does not raise the revision.
+    return _has_later_keyless(history, given)
+
+
 def _has_later_keyless(history: History, given: Given) -> bool:
     """Return whether the snapshot lacks users, roles or leases that a database has after the newest WAL."""
     for inspection in history.kept:
-        if inspection in history.before_restore:
+        if inspection in history.before_restore:  # The newest WAL does not continue this database.
             continue
         if find_lacking(given.inspection.keyless, inspection.keyless_after(history.newest.stretches)):
             return True
@@ -108,6 +121,7 @@ def _has_later_keyless(history: History, given: Given) -> bool:
 
 def _find_last_revision(history: History) -> int:
     """Return the revision that a salvage would reach. Without one, count every entry that may be a write."""
+    # A WAL alone gives only an upper bound, by which the plan would refuse the snapshot that it has just asked for.
     with suppress(SnapshotError), open_sources(history.inputs, PathAdvice(())) as sources:
         return sources.choose(None).revision
     return max(inspection.highest_revision for inspection in history.kept)
@@ -118,7 +132,9 @@ def prepare_given(given: Given, identities: Sequence[Path], *, bumps: bool) -> S
     if given.is_plain and not bumps:
         return None
     output = str(find_unused_output())
-    arguments = [given.snapshot.label, "-o", output, *identity_arguments(identities), *(["--bump"] if bumps else [])]
+    arguments = [given.snapshot.label, "-o", output, *identity_arguments(identities)]
+    if bumps:
+        arguments.append("--bump")
     return Salvage(tuple(arguments), output, given.snapshot.revision)
 
 
@@ -126,10 +142,13 @@ def predict_salvage(copies: Copies, newest: Copy, *, bumps: bool) -> Salvage:
     """Return how to make the snapshot from the servers, and what it may lack. Raises SnapshotError."""
     request = invocation.current()
     output = str(find_unused_output())
-    arguments = ["-i", request.inventory, *request.password_arguments, "-o", output, *(["--bump"] if bumps else [])]
+    arguments = ["-i", request.inventory, *request.password_arguments, "-o", output]
+    if bumps:
+        arguments.append("--bump")
     histories = Histories([copy.inspection for copy in (*copies.members, *copies.spares)])
     choice = Choice.of(histories.select(newest.label))
     preferred = choice.preferred
+    # Two serving groups differ even if their files look related, so the salvage has to be told which was chosen.
     if sum(copy.is_serving for copy in copies.members) > 1:
         preferred = newest.label
     if preferred:
@@ -143,9 +162,11 @@ def predict_salvage(copies: Copies, newest: Copy, *, bumps: bool) -> Salvage:
     if losses:
         arguments.append(str(flags_for(LossKind.REBUILD)))
         remarks.append("With `--accept-loss`, you accept the possible data loss that is shown here.")
+    # The salvage replays the WAL with etcd on the control node. The operator must know that before stopping the
+    # servers.
     if not shutil.which("etcd"):
         writes = "Some writes are only in the WAL." if needs_etcd else "The last writes may be only in the WAL."
         remarks.append(f"{writes} To keep them, this machine needs etcd {release or '3'}, and PATH has no `etcd`.")
-    if newest.path == newest.server.snapshot and newest.path:
+    if newest.path and newest.path == newest.server.snapshot:  # No WAL continues this snapshot.
         losses += (f"Every write after {newest.label} was taken is lost.",)
     return Salvage(tuple(arguments), output, chosen.revision, tuple(remarks), lines(*losses, *choice.left_out))

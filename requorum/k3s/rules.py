@@ -50,18 +50,23 @@ class Judge:
     """What is established so far, for a refusal."""
 
     def diagnose(self, given: Given | None) -> Diagnosis:
+        """Return the verdict with its `Work`. `given` is the snapshot that `--restore` names."""
         refuse_if(findings.check_survey(self.survey, self.inventory))
         if given is None:
             return self._judge_data()
         if not self._is_restored(given):
             return self._restore_given(given)
+        # The operator has repeated the command. A second restore would lose every write since the first.
         diagnosis = self._judge_data()
         restored = f"{given.snapshot.label} is already restored. To restore it again, salvage it with `--bump` first."
         return replace(diagnosis, proof=(restored, *diagnosis.proof))
 
     def _judge_data(self) -> Diagnosis:
         kept = self._kept
-        if kept.needs_salvage or self._list_alarms(CORRUPT):
+        if kept.needs_salvage:
+            return self._restore()
+        # The members' keys may differ, and no start clears this alarm.
+        if self._list_alarms(CORRUPT):
             return self._restore()
         if self._has_quorum():
             return self._repair()
@@ -77,7 +82,8 @@ class Judge:
     def _members(self) -> Sequence[Member | DbMember]:
         """The member list of the quorum, or else that of the newest data that has one."""
         kept = self._kept
-        if kept.serving and (listed := kept.serving[0].api.members):
+        listed = kept.serving[0].api.members if kept.serving else None
+        if listed:
             return listed.members
         copies = [copy for copy in (kept.newest, *kept.idle) if copy]
         lists = [copy.inspection.members for copy in copies if copy.inspection.members]
@@ -86,19 +92,26 @@ class Judge:
     @cached_property
     def _faults(self) -> dict[str, Problem]:
         """Why a server cannot go on with its data, by name."""
-        kept = self._kept
         faults = {}
         for name, server in self.survey.servers.items():
-            copy = next((copy for copy in kept.idle if copy.server is server), None)
-            if self.inventory.host(name).replace:
-                faults[name] = Problem("replacement-requested", name, "`--replace` names this server.")
-            elif any(server in other.servers for other in kept.discarded):
-                faults[name] = Problem("split-history", name, "Its data is from another cluster or history.")
-            elif copy and (fault := findings.find_fault(copy, self._members, self.survey)):
+            fault = self._find_fault(server)
+            if fault:
                 faults[name] = fault
-            elif copy is None and server not in kept.serving:
-                faults[name] = findings.describe_emptied(server, self.copies)
         return faults
+
+    def _find_fault(self, server: Server) -> Problem | None:
+        kept = self._kept
+        if self.inventory.host(server.name).replace:
+            return Problem("replacement-requested", server.name, "`--replace` names this server.")
+        if any(server in copy.servers for copy in kept.discarded):
+            return Problem("split-history", server.name, "Its data is from another cluster or history.")
+        for copy in kept.idle:
+            if copy.server is server:
+                return findings.find_fault(copy, self._members, self.survey)
+        if server in kept.serving:
+            return None
+        # Data with a known write is either kept or discarded, so this server has none.
+        return findings.describe_emptied(server, self.copies)
 
     @cached_property
     def _serving(self) -> list[Server]:
@@ -114,19 +127,30 @@ class Judge:
         addresses = set(map(host_of, member.peer_urls))
         for host in self.inventory.etcd.hosts:
             server = self.survey.servers.get(host.name)
-            if not addresses.isdisjoint((host.address, *(server.addresses if server else ()))):
+            if host.address in addresses:
                 return host.name
-        moved = (copy.server.name for copy in self._kept.idle if copy.inspection.member_id == member.id)
-        return next(moved, "") or match_host_name(name_node(member.name), self.inventory.host_names)
+            # The peers may use another network than SSH does.
+            if server and addresses.intersection(server.addresses):
+                return host.name
+        # A host whose address has changed still has its member's data.
+        for copy in self._kept.idle:
+            if copy.inspection.member_id == member.id:
+                return copy.server.name
+        # Only the name is left to recognize a host that could not be read.
+        return match_host_name(name_node(member.name), self.inventory.host_names)
 
     def _list_alarms(self, kind: str) -> list[int]:
         """Return the members that have an alarm. A serving member knows better than a stopped one."""
         statuses = [server.api.status for server in self._kept.serving if server.api.status]
         if statuses:
-            return sorted(map(int, set(re.findall(rf"memberID: *(\d+) +alarm: *{kind}", " ".join(statuses[0].errors)))))
+            member_ids = re.findall(rf"memberID: *(\d+) +alarm: *{kind}", " ".join(statuses[0].errors))
+            return sorted(map(int, set(member_ids)))
+        # A member that is behind may still have an alarm that was disarmed.
         summaries = [copy.inspection.database.summary for copy in self._kept.idle]
         newest = max(filter(None, summaries), key=lambda db: db.consistent_index or 0, default=None)
-        return [alarm.member_id for alarm in (newest.alarms if newest else ()) if alarm.kind == kind]
+        if newest is None:
+            return []
+        return [alarm.member_id for alarm in newest.alarms if alarm.kind == kind]
 
     def _has_quorum(self) -> bool:
         """Return whether the kept servers serve, and still will once the others have stopped."""
@@ -136,9 +160,14 @@ class Judge:
             server = self.survey.servers[name]
             if server.is_serving and server.member_id in voters:
                 leaving.append(name)
-        if not leaving or len(self._serving) >= quorum_of(len(voters)):
+        # No serving voter is stopped, so even one linearizable read is evidence of a quorum that lasts.
+        if not leaving:
             return bool(self._serving)
-        if replaced := [name for name in leaving if self.inventory.host(name).replace]:
+        if len(self._serving) >= quorum_of(len(voters)):
+            return True
+        # `--replace` must not turn a serving cluster into one that needs a restore.
+        replaced = [name for name in leaving if self.inventory.host(name).replace]
+        if replaced:
             summary = f"Without {', '.join(replaced)}, too few servers would be left for a quorum."
             remedy = "Leave out `--replace`, and bring the other servers back first."
             raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
@@ -147,33 +176,49 @@ class Judge:
     # Without a restore
 
     def _repair(self) -> Diagnosis:
+        """Return the diagnosis of a cluster that keeps its quorum."""
         self.verdict = Verdict.DEGRADED
         work = self._plan_starts()
+        # Starts and alarms have their own stages. The member list changes only once those are done.
         if not (work.starts or work.alarms):
-            refuse_if(self._explain_not_serving())
-            refuse_if(map(findings.describe_joining, filter(self._is_joining, self.survey.servers.values())))
-            refuse_if(self._check_missing(has_quorum=True))
-            work = replace(work, removals=self._list_removals())
-            if work.rejoins:
-                refuse_if(findings.check_joiner(self.survey.servers[work.rejoins[0]], self._serving, work.size))
+            work = self._add_removals(work)
         members = tuple(server.name for server in self._serving)
         verdict = Verdict.DEGRADED if work else Verdict.HEALTHY
         loss = self._describe_loss("The cluster has quorum.") if work else Loss()
-        is_empty = self._serving[0].revision <= 1
+        is_empty = self._serving[0].revision <= 1  # An empty store has revision 1.
         proof = tuple(
             findings.describe_unready(server) for server in self._serving if server.unit_state == "activating"
         )
         return Diagnosis(verdict, proof, members=members, possible_loss=loss, never_written=is_empty).with_plan(work)
 
+    def _add_removals(self, work: Work) -> Work:
+        """Return the work that removes every member which does not serve. Refuse if one of them has to stay."""
+        # A server with intact data is down for a cause outside etcd, which a new member would meet too.
+        refuse_if(self._explain_not_serving())
+        # A join takes minutes, and another rejoin would make it begin again.
+        joining = filter(self._is_joining, self.survey.servers.values())
+        refuse_if(map(findings.describe_joining, joining))
+        refuse_if(self._check_missing(has_quorum=True))
+        if work.rejoins:  # Only the first of them joins in this stage.
+            refuse_if(findings.check_joiner(self.survey.servers[work.rejoins[0]], self._serving, work.size))
+        return replace(work, removals=self._list_removals())
+
     def _start_or_restore(self) -> Diagnosis:
+        """Return the diagnosis of a cluster without quorum."""
         voters = voter_ids_of(self._members)
-        if len(voters & {copy.inspection.member_id for copy in self._intact}) < quorum_of(len(voters)):
+        # IDs are counted instead of servers, because a learner has no vote, and two copies of a member have only one.
+        intact_voters = voters & {copy.inspection.member_id for copy in self._intact}
+        if len(intact_voters) < quorum_of(len(voters)):
             return self._restore()
         self.verdict = Verdict.RESTARTABLE
         work = self._plan_starts()
-        if work.starts or work.alarms or any(self.survey.servers[name].is_running for name in work.rejoins):
+        # A server that rejoins later is stopped first, because it could bootstrap or serve a second cluster.
+        has_server_to_stop = any(self.survey.servers[name].is_running for name in work.rejoins)
+        if work.starts or work.alarms or has_server_to_stop:
             loss = self._describe_loss("A majority has its data.")
             return Diagnosis(self.verdict, (), possible_loss=loss, down=True).with_plan(work)
+        # A majority has its data, but no start helps. `--survivor` asks for a restore anyway, unless it was given to
+        # choose between histories.
         if self.inventory.consent.allows(LossKind.INTACT_MAJORITY) and not self._kept.discarded:
             return self._restore()
         raise RefusalError(self._explain_not_serving())
@@ -183,16 +228,17 @@ class Judge:
         kept = [*self._serving, *(copy.server for copy in self._intact)]
         sizes = [server.api.status.db_bytes for server in kept if server.api.status]
         size = max([*sizes, *(copy.inspection.database.size for copy in self._intact)])
-        starts = [copy.server for copy in self._intact if not (copy.server.is_running or findings.find_obstacle(copy))]
-        starts += [server for server in self._serving if server.unit_state in ("inactive", "failed")]  # RKE2's etcd pod
-        found = [findings.describe_stopped(server) for server in starts]
+        starts = self._list_starts()
+        problems = [*self._faults.values(), *map(findings.describe_stopped, starts)]
         enlarged = []
-        if alarms := self._list_alarms(NOSPACE):
+        alarms = self._list_alarms(NOSPACE)
+        if alarms:
+            # A quota that was raised in the settings takes effect only at a restart, so the running one counts.
             enlarged = [server.name for server in kept if not can_keep_history(size, server.running_quota)]
-            found.append(findings.describe_nospace(size))
+            problems.append(findings.describe_nospace(size))
         digests = self._serving[0].token_digests if self._serving else read_token_digests(self._intact[0].inspection)
         return Work(
-            findings=(*self._faults.values(), *found),
+            findings=tuple(problems),
             kept=tuple(server.name for server in kept),
             starts=tuple(server.name for server in starts),
             rejoins=tuple(self._faults),
@@ -202,10 +248,24 @@ class Judge:
             token=self._find_token(digests, self._serving),
         )
 
+    def _list_starts(self) -> list[Server]:
+        """Return the servers whose unit only has to be started."""
+        starts = []
+        for copy in self._intact:
+            # With an obstacle the start would fail, and every later plan would advise it again.
+            if not copy.server.is_running and not findings.find_obstacle(copy):
+                starts.append(copy.server)
+        for server in self._serving:
+            # RKE2's etcd is a static pod, which keeps serving after the unit has stopped.
+            if server.unit_state in ("inactive", "failed"):
+                starts.append(server)
+        return starts
+
     def _explain_not_serving(self) -> list[Problem]:
         """Return why the servers with intact data do not serve, if a start is not the answer."""
         urls = {}
         for copy in self._intact:
+            # The port of a unit that keeps restarting opens and closes, which could look like a firewall.
             if copy.server.is_running and copy.server.unit_state != "restarting" and copy.server.peer_url:
                 urls[copy.server.name] = copy.server.peer_url
         reached = self.probe(list(urls.values())) if urls else {}
@@ -213,6 +273,7 @@ class Judge:
         for copy in self._intact:
             name = copy.server.name
             cut_off = []
+            # The network is blamed only if the server can connect to its own port, which shows that etcd listens.
             if urls.get(name) in reached.get(name, ()):
                 cut_off = [other for other in reached if urls[name] not in reached[other]]
             problems.append(findings.find_obstacle(copy) or findings.describe_not_serving(copy.server, cut_off))
@@ -221,106 +282,147 @@ class Judge:
     def _is_joining(self, server: Server) -> bool:
         """Return whether a server without data has been started, and nothing that a rejoin corrects is in its way."""
         fault = self._faults.get(server.name)
-        if fault is None or fault.code != "member-emptied" or server.unit_state != "activating":
+        if fault is None or fault.code != "member-emptied":
             return False
-        is_voter = any(self._find_host(member) == server.name and not member.is_learner for member in self._members)
+        if server.unit_state != "activating":  # The unit stays in this state until the server has joined.
+            return False
+        # A joining server is a learner. A voter is its old member, for which k3s rejects it as a duplicate.
+        if any(self._find_host(member) == server.name and not member.is_learner for member in self._members):
+            return False
+        # With another token, it would wait forever.
         token = server.settings.token
         accepted = self._serving[0].accepted_token
-        has_wrong_token = token is not None and accepted is not None and not token.fits(accepted)
-        return any(map(server.joins, self._serving)) and not is_voter and not has_wrong_token
+        if token and accepted and not token.fits(accepted):
+            return False
+        # Its `server` setting has to lead to this cluster.
+        return any(map(server.joins, self._serving))
 
     def _list_removals(self) -> tuple[Member, ...]:
         listed = self._serving[0].api.members
+        if listed is None:
+            return ()
         serving = {server.member_id for server in self._serving}
-        return tuple(member for member in (listed.members if listed else ()) if member.id not in serving)
+        return tuple(member for member in listed.members if member.id not in serving)
 
     def _check_missing(
         self, *, has_quorum: bool, members: Sequence[Member | DbMember] | None = None
     ) -> Iterator[Problem]:
         """Yield a problem for each host or member that was not read, unless it is declared lost and does not listen."""
-        consent = self.inventory.consent
-        urls: dict[str, list[str]] = {name: [] for name in self.inventory.host_names if name not in self.survey.servers}
-        for member in self._members if members is None else members:
-            name = self._find_host(member) or member_name(member)
-            if name not in self.survey.servers:
-                urls.setdefault(name, []).extend(member.peer_urls)
-        probed = [url for own in urls.values() for url in own]
-        listening = {url for found in self.probe(probed).values() for url in found} if probed else set()
-        flags = Decisions(lost=tuple(urls))
-        for name, own in urls.items():
+        missing = self._find_missing(self._members if members is None else members)
+        listening = self._find_listening(list(chain.from_iterable(missing.values())))
+        flags = Decisions(lost=tuple(missing))
+        for name, peer_urls in missing.items():
             host = self.survey.unreachable.get(name)
+            # `--lost` does not override a sign of life. Such a server could go on serving the old cluster.
             if host and host.alive:
                 yield Problem("host-login-failed", name, f"It could not be surveyed: {host.reason}", host.advice)
-            elif listening.intersection(own):
+            elif listening.intersection(peer_urls):
                 remedy = "List its server in the inventory, and make it reachable over SSH."
                 yield Problem(
                     "host-still-running", name, "It was not surveyed, but its etcd accepts connections.", remedy
                 )
-            elif not consent.is_lost(name):
-                code = "check-host-unreachable" if has_quorum else "host-not-declared-lost"
-                summary = (
-                    f"It is unreachable: {host.reason}" if host else "This member's server is not in the inventory."
-                )
-                remedy = lines(
-                    "Bring that server back if you can." + ("" if has_quorum else " It may have the newest data."),
-                    "If it is gone, or you will keep it off, run:",
-                    plan_command(flags),
-                )
-                code = code if host else "member-not-in-inventory"
-                yield Problem(code, name, summary, remedy, flags, Evidence.UNREACHABLE_HOST)
+            elif not self.inventory.consent.is_lost(name):
+                yield self._ask_if_lost(name, flags, has_quorum=has_quorum)
+
+    def _find_missing(self, members: Sequence[Member | DbMember]) -> dict[str, list[str]]:
+        """Return the peer URLs of each host or member that was not read, by its name."""
+        urls: dict[str, list[str]] = {name: [] for name in self.inventory.host_names if name not in self.survey.servers}
+        for member in members:
+            name = self._find_host(member) or member_name(member)
+            if name not in self.survey.servers:
+                urls.setdefault(name, []).extend(member.peer_urls)
+        return urls
+
+    def _find_listening(self, urls: Sequence[str]) -> set[str]:
+        """Return those of the URLs to which some server can connect."""
+        if not urls:
+            return set()
+        return set(chain.from_iterable(self.probe(urls).values()))
+
+    def _ask_if_lost(self, name: str, flags: Decisions, *, has_quorum: bool) -> Problem:
+        host = self.survey.unreachable.get(name)
+        if host:
+            code = "check-host-unreachable" if has_quorum else "host-not-declared-lost"
+            summary = f"It is unreachable: {host.reason}"
+        else:
+            code = "member-not-in-inventory"
+            summary = "This member's server is not in the inventory."
+        advice = "Bring that server back if you can."
+        if not has_quorum:
+            advice += " It may have the newest data."
+        remedy = lines(advice, "If it is gone, or you will keep it off, run:", plan_command(flags))
+        return Problem(code, name, summary, remedy, flags, Evidence.UNREACHABLE_HOST)
 
     def _describe_loss(self, why_none: str) -> Loss:
-        names = ", ".join(server.name for copy in self._kept.discarded for server in copy.servers)
+        discarded = chain.from_iterable(copy.servers for copy in self._kept.discarded)
+        names = ", ".join(server.name for server in discarded)
         if names:
             return Loss(f"Writes that only {names} received are not in the cluster. Their files are kept.")
+        # With `--accept-loss`, `choose_data` may have passed over a damaged member that is ahead.
         if self.inventory.consent.accepts_some_loss:
             return Loss("Any write that only a damaged member has is not in the cluster. Its files are kept.")
         return Loss(why_none=why_none)
 
     def _find_token(self, digests: Sequence[str], serving: Sequence[Server] = ()) -> Token | None:
         """Return the token that decrypts the cluster's certificates. It must be on some server."""
+        if not digests:  # The data does not show which token it needs.
+            return None
+        # Only a serving member's token is known to name the cluster's CA. Of any other, only the password counts.
         tokens = [server.accepted_token for server in serving]
         for server in self.survey.servers.values():
             known = (server.settings.token, *server.settings.token_files.values())
             tokens += [Token(token.digest) for token in known if token]
-        found = next((token for token in tokens if token and token.digest in digests), None)
-        if digests and found is None:
-            raise RefusalError([findings.describe_missing_token(next(iter(self.survey.servers.values())))])
-        return found
+        for token in tokens:
+            if token and token.digest in digests:
+                return token
+        # No server is stopped for data with which none could start again.
+        raise RefusalError([findings.describe_missing_token(next(iter(self.survey.servers.values())))])
 
     # With a restore
 
     def _restore(self) -> Diagnosis:
+        """Return the diagnosis that makes a snapshot from the servers' files. A later plan restores that snapshot."""
         self.verdict = Verdict.LOST
         refuse_if(self._check_missing(has_quorum=False))
+        # If all members serve, as they may under the CORRUPT alarm, no data has been fetched yet.
         newest = self._kept.newest or next((copy for copy in self.copies.members if copy.is_serving), None)
         if newest is None:
             raise RefusalError([*self._faults.values(), findings.describe_no_data()])
         salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
-        found = list(self._faults.values())
-        if self._list_alarms(CORRUPT):
-            found.append(Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so the members' keys may differ."))
+        problems = list(self._faults.values())
+        is_corrupt = bool(self._list_alarms(CORRUPT))
+        if is_corrupt:
+            problems.append(
+                Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so the members' keys may differ.")
+            )
         token = self._find_token(read_token_digests(newest.inspection))
         rejoins = tuple(name for name in self.survey.servers if name != newest.server.name)
-        work = Work(tuple(found), (newest.server.name,), rejoins=rejoins, token=token, salvage=salvage)
+        work = Work(findings=tuple(problems), kept=(newest.server.name,), rejoins=rejoins, token=token, salvage=salvage)
         loss = Loss(salvage.loss) or Loss(why_none="The servers' files have every acknowledged write.")
         meaning = ""
         has_failed_servers = bool(self._faults or self.survey.unreachable)
-        if self._kept.needs_salvage or self._list_alarms(CORRUPT) or not has_failed_servers:
+        # The verdict's usual wording says that quorum is lost. That does not fit a restore which newer data, an alarm
+        # or the operator calls for.
+        if self._kept.needs_salvage or is_corrupt or not has_failed_servers:
             meaning = "The cluster is to be restored from the servers' files."
         diagnosis = Diagnosis(self.verdict, (), meaning=meaning, possible_loss=loss, down=not self.survey.groups)
         return diagnosis.with_plan(work)
 
     def _is_restored(self, given: Given) -> bool:
         """Return whether the printed reset has restored this snapshot on a server that still has data."""
-        servers = self.survey.servers.values()
-        return any(one.has_data and one.locate_reset_log(given.snapshot.sha256) in one.reset_logs for one in servers)
+        for server in self.survey.servers.values():
+            if server.has_data and server.locate_reset_log(given.snapshot.sha256) in server.reset_logs:
+                return True
+        return False
 
     def _restore_given(self, given: Given) -> Diagnosis:
+        """Return the diagnosis that restores the operator's snapshot, or first rewrites it for that."""
         self.verdict = Verdict.RESTORE
         snapshot = given.snapshot
-        listed = [member for copy in self.copies.members for member in copy.inspection.members]
+        # The members of every history count, because any of them could go on serving beside the restored cluster.
+        listed = list(chain.from_iterable(copy.inspection.members for copy in self.copies.members))
         members = with_known_urls(listed, listed)
+        # The snapshot replaces every history. Setting the cached value keeps `choose_data` from asking for a survivor.
         self._kept = Kept(idle=[copy for copy in self.copies.members if not copy.is_serving])
         refuse_if(self._check_missing(has_quorum=False, members=members))
         loss = restoring.require_no_loss(given, self.copies, self.inventory.consent)
@@ -331,6 +433,7 @@ class Judge:
         target = self._choose_target(token)
         refuse_if(findings.check_joiner(target, (), snapshot.size))
         highest = max((copy.inspection.revision or 0 for copy in self.copies.members), default=0)
+        # Kubernetes's clients cache by revision, so it must not go back. A reset by k3s does not bump it.
         bumps = self._bumps and snapshot.is_kubernetes and not given.is_bumped_above(highest)
         salvage = restoring.prepare_given(given, self.inventory.backup.identities, bumps=bumps)
         work = Work(
@@ -346,16 +449,19 @@ class Judge:
 
     def _choose_target(self, token: Token | None) -> Server:
         """Return the server that restores. One that has run the cluster has the right version and settings."""
-        revisions = {
-            server.name: copy.inspection.highest_revision for copy in self.copies.members for server in copy.servers
-        }
+        revisions = {}
+        for copy in self.copies.members:
+            for server in copy.servers:
+                revisions[server.name] = copy.inspection.highest_revision
 
         def rank(server: Server) -> tuple[bool, bool, int]:
+            is_named = server.name == self.inventory.etcd.survivor
             has_token = bool(token and server.accepted_token and server.accepted_token.fits(token))
-            return server.name == self.inventory.etcd.survivor, has_token, revisions.get(server.name, 0)
+            return is_named, has_token, revisions.get(server.name, 0)
 
         return max(self.survey.servers.values(), key=rank)
 
     @property
     def _bumps(self) -> bool:
+        """The revision is bumped unless the inventory turns that off, because these clusters always serve Kubernetes."""
         return self.inventory.etcd.bump_revision is not False

@@ -1,90 +1,182 @@
 # shellcheck shell=bash
 # Functions that read a server of k3s or RKE2. They change nothing, and print no token.
+# They need curl, and `unmounted` from remote/probes/unmounted.sh.
+# `server_dir` is a directory such as /var/lib/rancher/k3s/server, and `gateway` is the URL of
+# etcd's JSON gateway, which takes the place of etcdctl.
 
-# Send a request to etcd's JSON gateway. $1 is the server directory, $2 the URL, $3 the body, and $4 the time limit.
-ask() {
-    local tls=$1/tls/etcd
-    curl -sS --noproxy '*' --max-time "${4:-5}" --cacert "$tls/server-ca.crt" --cert "$tls/client.crt" --key "$tls/client.key" \
-        -d "$3" "$2"
+# Send a request to the gateway, and print its answer.
+ask_gateway() {
+    local server_dir=$1 url=$2 body=$3 seconds=${4:-5}
+    local tls=$server_dir/tls/etcd
+    curl -sS --noproxy '*' --max-time "$seconds" \
+        --cacert "$tls/server-ca.crt" --cert "$tls/client.crt" --key "$tls/client.key" \
+        -d "$body" "$url"
 }
 
-# $1 is the server directory, $2 the unit, $3 the program, and $4 what a successful reset logs.
-# $5 begins the names of old data and of the logs of restores.
+# Print the lines of the form KEY=VALUE that `_parse_server` in facts.py reads.
+# `reset_done` is what a successful reset logs. `aside_prefix` begins the names of old data and of
+# the logs of restores.
 describe_server() {
-    local dir=$1 unit=$2 program=$3 prefix=$5 path main number=1
-    main=$(systemctl show "$unit" -p ActiveState -p SubState -p MainPID)
-    echo "$main"
-    echo "clock=$(date +%s)"
-    main=$(sed -n 's/^MainPID=//p' <<< "$main")
-    echo "age=$(ps -o etimes= -p "$main" 2>/dev/null)"
-    echo "version=$("$program" --version 2>/dev/null | awk 'NR == 1 {print $3}')"
+    local server_dir=$1 unit=$2 program=$3 reset_done=$4 aside_prefix=$5
+    print_server_process "$unit" "$program"
     ip -o addr 2>/dev/null | awk '{sub("/.*", "", $4); print "address=" $4}'
+    print_server_entries "$server_dir"
+    print_server_leftovers "$server_dir/db/$aside_prefix" "$reset_done"
+    print_server_disk "$server_dir"
+    print_server_etcd "$server_dir/db/etcd"
+    print_server_nearby_data "$server_dir"
+    print_server_newest_snapshot "$server_dir"
+}
+
+print_server_process() {
+    local unit=$1 program=$2
+    local properties main_pid
+    properties=$(systemctl show "$unit" -p ActiveState -p SubState -p MainPID)
+    echo "$properties"
+    echo "clock=$(date +%s)"
+    main_pid=$(sed -n 's/^MainPID=//p' <<< "$properties")
+    echo "age=$(ps -o etimes= -p "$main_pid" 2>/dev/null)"
+    echo "version=$("$program" --version 2>/dev/null | awk 'NR == 1 {print $3}')"
+}
+
+# Print which paths exist, of those that the rules ask about or that the printed commands copy.
+print_server_entries() {
+    local server_dir=$1
+    local member_dir=$server_dir/db/etcd/member path
     for path in db/etcd db/etcd/tombstone db/snapshots db/state.db{,-wal,-shm} tls cred token; do
-        [ ! -e "$dir/$path" ] || echo "entry=$path"
+        if [ -e "$server_dir/$path" ]; then
+            echo "entry=$path"
+        fi
     done
-    if compgen -G "$dir/db/etcd/member/wal/*.wal" > /dev/null || [ -s "$dir/db/etcd/member/snap/db" ]; then
+    # An empty directory is no data. Either a WAL or a database alone can still be salvaged.
+    if compgen -G "$member_dir/wal/*.wal" > /dev/null || [ -s "$member_dir/snap/db" ]; then
         echo "entry=db/etcd/member"
     fi
-    for path in "$dir" "$dir/db" "$dir/db/etcd"; do
-        [ ! -L "$path" ] || [ -e "$path" ] || echo "unmounted=$(readlink -m "$path")//"
-    done
-    while [ -e "$dir/db/$prefix$number" ]; do number=$((number + 1)); done
-    echo "aside=$number"
-    grep -lsF -- "$4" "$dir/db/$prefix"*.log | sed 's/^/reset=/'
-    echo "unmounted=$(unmounted "$dir/db/etcd")"
-    echo "free=$(df -P -B1 "$dir/db" 2>/dev/null | awk 'NR == 2 {print $4}')"
-    grep -sE '^(listen-peer-urls|listen-client(-http)?-urls|quota-backend-bytes):' "$dir/db/etcd/config" |
-        tr -d "\"'" | sed 's/: */=/'
-    find /proc/[0-9]*/fd -lname "$(readlink -m "$dir/db/etcd")/member/*" -printf 'open=%p %l\n' 2>/dev/null
-    # At its start, k3s makes a temporary copy of the data under one of these two names.
-    timeout 10 find -H "$dir" "$dir/db" -maxdepth 6 \( -name etcd-tmp -o -name tmp-etcd \) -prune -o -type f -size +0 \
-        \( -path '*/snap/db' -o -path '*/wal/*.wal' \) -printf '%h\n' 2>/dev/null |
-        sed 's,/[^/]*$,,' | sort -u | grep -Fxv "$dir/db/etcd/member" | sed 's/^/nearby=/'
-    find -H "$dir/db/snapshots" -maxdepth 1 -type f -size +0 ! -name '*.part' -printf '%T@ snapshot=%p\n' 2>/dev/null |
-        sort -n | tail -n 1 | cut -d ' ' -f 2-
 }
 
-# Print each answer after curl's exit code. $1 is the server directory, and $2 is the gateway.
+# Print the first unused number for old data, and the logs of the resets that have succeeded.
+print_server_leftovers() {
+    local path_prefix=$1 reset_done=$2
+    local number=1
+    while [ -e "$path_prefix$number" ]; do
+        number=$((number + 1))
+    done
+    echo "aside=$number"
+    grep -lsF -- "$reset_done" "$path_prefix"*.log | sed 's/^/reset=/'
+}
+
+# Print the disks that are not mounted, each followed by `//`, and the free space.
+print_server_disk() {
+    local server_dir=$1
+    local path
+    for path in "$server_dir" "$server_dir/db" "$server_dir/db/etcd"; do
+        # A dangling link may lead to a missing disk, so the server must not count as emptied.
+        if [ -L "$path" ] && [ ! -e "$path" ]; then
+            echo "unmounted=$(readlink -m "$path")//"
+        fi
+    done
+    echo "unmounted=$(unmounted "$server_dir/db/etcd")"
+    echo "free=$(df -P -B1 "$server_dir/db" 2>/dev/null | awk 'NR == 2 {print $4}')"
+}
+
+# Print the settings of etcd's last start, and those of its files that a process has open.
+print_server_etcd() {
+    local etcd_dir=$1
+    local settings='^(listen-peer-urls|listen-client(-http)?-urls|quota-backend-bytes):'
+    grep -sE "$settings" "$etcd_dir/config" | tr -d "\"'" | sed 's/: */=/'
+    # These show an etcd that has outlived its unit, and one that runs on deleted files.
+    find /proc/[0-9]*/fd -lname "$(readlink -m "$etcd_dir")/member/*" \
+        -printf 'open=%p %l\n' 2>/dev/null
+}
+
+# Print every other directory that has a database or a WAL.
+print_server_nearby_data() {
+    local server_dir=$1
+    # `db` is named too, because it may be a link, and -H follows only those that are named.
+    # At its start, k3s makes a temporary copy of the data under one of the two pruned names.
+    timeout 10 find -H "$server_dir" "$server_dir/db" -maxdepth 6 \
+        \( -name etcd-tmp -o -name tmp-etcd \) -prune -o -type f -size +0 \
+        \( -path '*/snap/db' -o -path '*/wal/*.wal' \) -printf '%h\n' 2>/dev/null |
+        sed 's,/[^/]*$,,' |
+        sort -u |
+        grep -Fxv "$server_dir/db/etcd/member" |
+        sed 's/^/nearby=/'
+}
+
+print_server_newest_snapshot() {
+    local server_dir=$1
+    # A snapshot has the suffix .part until it is complete.
+    find -H "$server_dir/db/snapshots" -maxdepth 1 -type f -size +0 ! -name '*.part' \
+        -printf '%T@ snapshot=%p\n' 2>/dev/null |
+        sort -n |
+        tail -n 1 |
+        cut -d ' ' -f 2-
+}
+
+# Print each answer on one line, after its topic and curl's exit code.
 ask_status() {
+    local server_dir=$1 gateway=$2
     local answer
-    answer=$(ask "$1" "$2/v3/maintenance/status" '{}' 2>&1)
+    # In base64, this is the range from /bootstrap/ to /bootstrap0. Its keys identify the tokens.
+    local token_keys='{"key":"L2Jvb3RzdHJhcC8=","range_end":"L2Jvb3RzdHJhcDA=","keys_only":true}'
+    answer=$(ask_gateway "$server_dir" "$gateway/v3/maintenance/status" '{}' 2>&1)
     echo "status=$? ${answer//$'\n'/ }"
+    # Without a leader, the read would only wait for its time limit.
     [[ $answer == *'"leader":'* ]] || return 0
-    # Only a quorum can answer this linearizable read. It asks for the names of the keys below /bootstrap/.
-    answer=$(ask "$1" "$2/v3/kv/range" '{"key":"L2Jvb3RzdHJhcC8=","range_end":"L2Jvb3RzdHJhcDA=","keys_only":true}' 2>&1)
+    # Only a quorum can answer this linearizable read.
+    answer=$(ask_gateway "$server_dir" "$gateway/v3/kv/range" "$token_keys" 2>&1)
     echo "read=$? ${answer//$'\n'/ }"
-    answer=$(ask "$1" "$2/v3/cluster/member/list" '{}' 2>&1)
+    answer=$(ask_gateway "$server_dir" "$gateway/v3/cluster/member/list" '{}' 2>&1)
     echo "list=$? ${answer//$'\n'/ }"
 }
 
-# Print a checksum of the keys and their revisions, at revision $3.
+# Print a checksum of the keys and their revisions, as they were at one revision.
 sum_keys() {
+    local server_dir=$1 gateway=$2 revision=$3
+    # A range from a zero byte to a zero byte has every key.
+    local all_keys='{"key":"AA==","range_end":"AA==","keys_only":true,"revision":"'"$revision"'"}'
     set -o pipefail
-    ask "$1" "$2/v3/kv/range" '{"key":"AA==","range_end":"AA==","keys_only":true,"revision":"'"$3"'"}' 60 |
-        grep -oE '"(key|mod_revision)": *"[^"]*"|"header"|future revision' | tr -d ' ' | cksum
+    # After an error, grep matches nothing and fails. "header" lets an empty store pass, and
+    # "future revision" gives a checksum of its own to a member that lacks this revision.
+    ask_gateway "$server_dir" "$gateway/v3/kv/range" "$all_keys" 60 |
+        grep -oE '"(key|mod_revision)": *"[^"]*"|"header"|future revision' |
+        tr -d ' ' |
+        cksum
 }
 
-# Print a consistent copy of a serving member's database.
+# Print a consistent copy of a serving member's database. The gateway sends it in pieces of base64.
 send_snapshot() {
+    local server_dir=$1 gateway=$2
     set -o pipefail
-    ask "$1" "$2/v3/maintenance/snapshot" '{}' 3600 | grep -oE '"blob": *"[^"]*"' | cut -d '"' -f 4 | base64 -d
+    ask_gateway "$server_dir" "$gateway/v3/maintenance/snapshot" '{}' 3600 |
+        grep -oE '"blob": *"[^"]*"' |
+        cut -d '"' -f 4 |
+        base64 -d
 }
 
-# Print an archive of the member directory $1. Further arguments go to tar. The database comes before the WAL, so that it
-# is never the newer of the two.
+# Print an archive of a member directory. Further arguments go to tar.
 send_member() {
-    local dir=$1 part parts=()
+    local member_dir=$1
+    local part parts=()
     shift
+    # The database comes before the WAL, so that it is never the newer of the two.
     for part in snap wal; do
-        [ ! -e "$dir/$part" ] || parts+=("$part")
+        if [ -e "$member_dir/$part" ]; then
+            parts+=("$part")
+        fi
     done
     set -o pipefail
     # tar exits with 1 if a running etcd has changed a file.
-    { tar -chf - --exclude='*.tmp' "$@" -C "$dir" "${parts[@]}" || [ $? = 1 ]; } | gzip -1
+    { tar -chf - --exclude='*.tmp' "$@" -C "$member_dir" "${parts[@]}" || [ $? = 1 ]; } | gzip -1
 }
 
-# Print the unit's last fatal error for `parse_crash`. $1 is the server directory, and $3 matches the lines of interest.
+# Print the unit's last fatal error for `parse_crash`. `crash_lines` matches the lines of interest.
 find_crash() {
-    stat -Lc %Z "$1/db/etcd/member" 2>/dev/null || echo 0
-    journalctl -u "$2" -n 3000 --no-pager --all -o short-iso 2>/dev/null | grep -aE -A 16 "$3" | tail -n 60 | cut -c 1-800
+    local server_dir=$1 unit=$2 crash_lines=$3
+    # A crash from before this time was about other data.
+    stat -Lc %Z "$server_dir/db/etcd/member" 2>/dev/null || echo 0
+    journalctl -u "$unit" -n 3000 --no-pager --all -o short-iso 2>/dev/null |
+        grep -aE -A 16 "$crash_lines" |
+        tail -n 60 |
+        cut -c 1-800
 }

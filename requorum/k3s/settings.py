@@ -40,6 +40,7 @@ _VARIABLES = {
     "token-file": "TOKEN_FILE",
 }
 _NOT_FOR_A_RESET = re.compile(r"config|data-dir|server|cluster-(init|reset).*|(agent-)?token|etcd-s3.*|vpn-auth")
+"""Matches the flags that the printed reset sets by itself, and those that may be secret."""
 _SECRET_VALUE = re.compile(r"secret[\w-]*=|password[\w-]*=|token[\w-]*=|://[^/]*@", re.IGNORECASE)
 _FALSE = ("", "0", "f", "false")
 
@@ -61,7 +62,9 @@ class Token:
     def parse(cls, text: str) -> Token | None:
         password = text.strip()
         authority = ""
-        if long_form := re.fullmatch(r"K10(?:([^:]*)::)?[^:]*:(.*)", password, re.DOTALL):
+        # The long form is `K10<hash of the CA>::<user>:<password>`.
+        long_form = re.fullmatch(r"K10(?:([^:]*)::)?[^:]*:(.*)", password, re.DOTALL)
+        if long_form:
             authority = long_form[1] or ""
             password = long_form[2]
         if not password:
@@ -69,6 +72,7 @@ class Token:
         return cls(hashlib.sha256(password.encode(errors="surrogateescape")).hexdigest()[:12], authority)
 
     def fits(self, wanted: Token) -> bool:
+        # A server does not join a cluster with another CA than its token names, even with the right password.
         if self.authority and wanted.authority and self.authority != wanted.authority:
             return False
         return self.digest == wanted.digest
@@ -121,21 +125,26 @@ def _locate_token_copy(distribution: Distribution) -> str:
 
 
 def read_settings(remote: Remote, program: str, unit: str) -> Settings:
-    """Raises SettingsError and RemoteError."""
+    """Return what the next start of a server's unit would use. Raises SettingsError and RemoteError."""
     distribution = DISTRIBUTIONS[program]
     unit = unit or distribution.unit
-    service, files = _read_unit(remote, unit)
+    unit_files = _read_unit(remote, unit)
+    service = unit_files.service
     command = service.commands()[-1]
     words = [plain(word) for word in command.words]
+    # A wrapper script could add any flag, or remove the data.
     if not command.program.startswith(program) or words[1:2] != ["server"]:
         raise SettingsError(f"{unit} does not run `{program} server` directly, so its settings are unknown.")
     flags = _parse_flags(words[2:])
     values: dict[str, list[str]] = {}
+    # The sources are added from the weakest to the strongest, and the last value of a setting wins.
     for name, suffix in _VARIABLES.items():
-        if variable := command.environment.get(f"{program.upper()}_{suffix}"):
+        variable = command.environment.get(f"{program.upper()}_{suffix}")
+        if variable:
             values[name] = [plain(variable.text)]
     usual_config = f"/etc/rancher/{program}/config.yaml"
     config_file = _last(values, "config") or dict(flags).get("config") or usual_config  # Here the variable wins.
+    # The pattern names the file itself, and then its drop-ins that end with .yaml or .yml in any case.
     configs = _read_files(remote, f"{shlex.quote(config_file)}{{,.d/*.[yY]?([aA])[mM][lL]}}")
     values |= _merge_configs(configs)
     for name, value in flags:
@@ -143,23 +152,27 @@ def read_settings(remote: Remote, program: str, unit: str) -> Settings:
     if _last(values, "datastore-endpoint"):
         raise SettingsError(f"{distribution.name} uses an external datastore. Run Requorum on that datastore's hosts.")
 
-    if _last(values, "disable-etcd").lower() not in _FALSE:
+    # Such a server has no data, and would be taken for an emptied member.
+    if _is_on(_last(values, "disable-etcd")):
         raise SettingsError("This server has `disable-etcd`, so it does not belong in the inventory.")
 
     data_dir = posixpath.join(command.directory, _last(values, "data-dir") or f"/var/lib/rancher/{program}")
     token_file = _last(values, "token-file")
     token_paths = [posixpath.join(data_dir, "server/token"), _locate_token_copy(distribution), token_file]
     texts = _read_files(remote, shlex.join(filter(None, token_paths)))
-    token = None if "token" in dict(flags) else Token.parse(_last(values, "token"))
-    if token_file:
+    if token_file:  # k3s prefers the file to any `token`.
         token = Token.parse(texts.get(token_file, ""))
+    elif "token" in dict(flags):  # The printed reset cannot repeat this flag without revealing the token.
+        token = None
+    else:
+        token = Token.parse(_last(values, "token"))
+
     etcd_arguments = _parse_etcd_arguments(values.get("etcd-arg", ()))
     by_flag = dict(flags) | _parse_etcd_arguments([value for name, value in flags if name == "etcd-arg"])
-    forcing = {"cluster-reset": _last(values, "cluster-reset")}
-    forcing["force-new-cluster"] = etcd_arguments.get("force-new-cluster", "")
     reset_flags = [("data-dir", data_dir), *(flag for flag in flags if _is_for_a_reset(*flag))]
     if config_file != usual_config:
         reset_flags.append(("config", config_file))
+    # Requorum names its drop-ins after the last of these. Counting its own would give them a new name in every plan.
     drop_ins = [posixpath.basename(path) for path in configs if path != config_file and "-requorum-" not in path]
     return Settings(
         distribution=distribution,
@@ -167,22 +180,53 @@ def read_settings(remote: Remote, program: str, unit: str) -> Settings:
         unit_file=service.directives("ExecStart")[-1].path,
         program=words[0],
         flags=tuple(reset_flags),
-        environment_files=tuple(files.used),
+        environment_files=unit_files.environment_files,
         config_file=config_file,
         last_drop_in=max(drop_ins, default=""),
         data_dir=data_dir,
         join_url=_last(values, "server"),
-        port=distribution.join_port or _last(values, "supervisor-port") or _last(values, "https-listen-port") or "6443",
-        uses_etcd=bool(_last(values, "server")) or _last(values, "cluster-init").lower() not in _FALSE,
+        port=_find_join_port(distribution, values),
+        uses_etcd=bool(_last(values, "server")) or _is_on(_last(values, "cluster-init")),
         quota=parse_quota(etcd_arguments.get(QUOTA, "0")),
         fixed_by_flag={name: by_flag[name] for name in ("server", "token-file", QUOTA) if name in by_flag},
-        forced_by=next((name for name, value in forcing.items() if value.lower() not in _FALSE), ""),
+        forced_by=_find_forcing_setting(values, etcd_arguments),
         token=token,
-        token_files={path: found for path in token_paths if (found := Token.parse(texts.get(path, "")))},
+        token_files=_parse_token_files(token_paths, texts),
     )
 
 
-def _read_unit(remote: Remote, unit: str) -> tuple[Service, Files]:
+def _find_join_port(distribution: Distribution, values: Mapping[str, list[str]]) -> str:
+    if distribution.join_port:  # RKE2 has a fixed port for this.
+        return distribution.join_port
+    # k3s shares the API server's port, unless its supervisor is given another.
+    return _last(values, "supervisor-port") or _last(values, "https-listen-port") or "6443"
+
+
+def _find_forcing_setting(values: Mapping[str, list[str]], etcd_arguments: Mapping[str, str]) -> str:
+    if _is_on(_last(values, "cluster-reset")):
+        return "cluster-reset"
+    if _is_on(etcd_arguments.get("force-new-cluster", "")):
+        return "force-new-cluster"
+    return ""
+
+
+def _parse_token_files(paths: Sequence[str], texts: Mapping[str, str]) -> dict[str, Token]:
+    tokens = {}
+    for path in paths:
+        token = Token.parse(texts.get(path, ""))
+        if token:
+            tokens[path] = token
+    return tokens
+
+
+@dataclass(frozen=True)
+class _UnitFiles:
+    service: Service = field(repr=False)
+    environment_files: tuple[str, ...]
+    """The paths of those that exist."""
+
+
+def _read_unit(remote: Remote, unit: str) -> _UnitFiles:
     listed = remote.run(f"systemctl show {shlex.quote(unit)} -p FragmentPath -p DropInPaths").stdout
     properties = dict(line.partition("=")[::2] for line in listed.splitlines())
     paths = [properties.get("FragmentPath", ""), *properties.get("DropInPaths", "").split()]
@@ -191,24 +235,26 @@ def _read_unit(remote: Remote, unit: str) -> tuple[Service, Files]:
         raise SettingsError(f"{unit} is not installed, or is masked.")
     specifiers = specifiers_of(unit, {})
     try:
-        named = Service(paths, specifiers, Files(texts)).directives("EnvironmentFile")
-        patterns = [re.sub("%(.)", lambda found: specifiers.get(found[1], ""), one.value) for one in named]
-        environment = _read_files(remote, shlex.join(pattern.removeprefix("-") for pattern in patterns))
+        # The unit is parsed twice: first for the names of its environment files, and then with their content.
+        environment_paths = []
+        for directive in Service(paths, specifiers, Files(texts)).directives("EnvironmentFile"):
+            expanded = re.sub("%(.)", lambda specifier: specifiers.get(specifier[1], ""), directive.value)
+            environment_paths.append(expanded.removeprefix("-"))  # A dash marks a file that may be missing.
+        environment = _read_files(remote, shlex.join(environment_paths))
         files = Files(texts | environment)
         service = Service(paths, specifiers, files)
         if not service.commands():
             raise SettingsError(f"{unit} has no ExecStart.")
     except ConfigError:  # Its message may quote a token.
         raise SettingsError(f"{unit} or one of its environment files is missing or has a syntax error.") from None
-    for path in paths:
-        files.used.pop(path, None)
-    return service, files
+    return _UnitFiles(service, tuple(path for path in files.used if path not in paths))
 
 
 def _read_files(remote: Remote, words: str) -> dict[str, str]:
     """Return the content of the files that some shell words name, in their order."""
     loop = f'shopt -s extglob nullglob\nLC_ALL=C\nfor path in {words}; do print_content "$path"; done'
     files = parse_files(remote.run(f"#: read the server's settings\n{PRINT_CONTENT}{loop}").stdout)
+    # An unreadable file is not an absent one. It could override any setting.
     for path, reason in files.unreadable.items():
         raise SettingsError(f"{path} cannot be read: {reason}.")
     return dict(files.texts)
@@ -249,8 +295,15 @@ def _parse_etcd_arguments(arguments: Sequence[str]) -> dict[str, str]:
 
 
 def _last(values: Mapping[str, list[str]], name: str) -> str:
-    return "".join(values.get(name, [])[-1:])
+    """Return the value that wins; empty if the setting has none."""
+    given = values.get(name)
+    return given[-1] if given else ""
+
+
+def _is_on(value: str) -> bool:
+    return value.lower() not in _FALSE
 
 
 def _is_for_a_reset(name: str, value: str) -> bool:
+    """Return whether the printed reset repeats this flag of the unit. That command must show no secret."""
     return not _NOT_FOR_A_RESET.fullmatch(name) and not _SECRET_VALUE.search(value)
