@@ -43,6 +43,7 @@ class Kept:
 
     @property
     def best(self) -> HostFacts:
+        """The member with the highest revision. On a tie, one that kept its data is preferred to one that lost it."""
         rejoined = find_blank_voters(self.hosts)
         return max(self.hosts, key=lambda facts: (revision_of(facts), facts not in rejoined))
 
@@ -73,20 +74,26 @@ def has_unusable_data(facts: HostFacts) -> bool:
     """Return whether a member has files that may contain writes, but cannot start on them."""
     data = facts.data
     if data is None or facts.machine.data_hidden:
-        return bool(facts.db_only_revision)
-    return data.is_damaged and not (data.unread or data.busy)
+        return bool(facts.db_only_revision)  # No WAL can be seen, but a database may be left.
+    if data.unread or data.busy:
+        return False  # Data that was not fetched, or was being written, is not known to be damaged.
+    return data.is_damaged
 
 
 def find_kept(inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> Kept | None:
     """Return the data of the quorum, or else of the named or the best `sound` member; None if there is none."""
-    if healthy := tuple(facts for facts in current if facts.api.is_healthy):
+    healthy = tuple(facts for facts in current if facts.api.is_healthy)
+    if healthy:
+        # A member that voted after it had lost its data may have elected a leader that lacks committed entries.
         return Kept(healthy, None, has_every_commit=not find_blank_voters(healthy))
     if not sound:
         return None
     chosen = next((candidate for candidate in sound if candidate.name == inventory.etcd.survivor), sound[0])
-    voters = voter_ids_of(chosen.members)
-    is_majority = len(voters & {candidate.node_id for candidate in sound}) >= quorum_of(len(voters))
     hosts = tuple(facts for facts in current if facts.name == chosen.name)
+    # Every committed entry is on at least one member of any majority, unless a voter has lost its data in between.
+    voters = voter_ids_of(chosen.members)
+    sound_voters = voters & {candidate.node_id for candidate in sound}
+    is_majority = len(sound_voters) >= quorum_of(len(voters))
     return Kept(hosts, chosen, has_every_commit=is_majority and not find_blank_voters(current))
 
 
@@ -97,20 +104,21 @@ def find_excess(current: Sequence[HostFacts], kept: Kept | None, compare: Compar
     """
     if kept is None:
         return []
-    found = []
+    excess = []
     for facts in filter(has_unusable_data, current):
         fork = _best_fork(facts, kept)
         in_wal = _find_writes_in_wal(fork, kept)
         is_database_ahead = _is_database_ahead(facts, kept, fork)
         loss = _describe_keyless_loss(facts, kept)
+        # Comparing the keys means reading both databases, and shows nothing if the further writes are only in the WAL.
         if in_wal.count or is_database_ahead:
             loss = lines(_describe_loss(facts, kept.best, in_wal, compare if is_database_ahead else None), loss)
         if loss:
             opposite_loss = lines(
                 _describe_opposite_loss(facts, kept, fork, compare), _describe_later_users(facts, kept.best)
             )
-            found.append(Excess(facts, kept.best, loss, opposite_loss, fork))
-    return sorted(found, key=_extent, reverse=True)
+            excess.append(Excess(facts, kept.best, loss, opposite_loss, fork))
+    return sorted(excess, key=_extent, reverse=True)
 
 
 def find_undecided(excess: Sequence[Excess], inventory: Inventory, begun: Collection[str]) -> list[Excess]:
@@ -156,33 +164,47 @@ def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
 
 def has_more_writes(damaged: HostFacts, member: HostFacts) -> bool:
     """Return whether a member that cannot start has committed writes that another lacks, and lacks none of the other's."""
-    if fork := damaged.forks.get(member.name):
+    fork = damaged.forks.get(member.name)
+    if fork:
         return bool(fork.committed.count) and not fork.other_writes.count
-    is_ahead = stored_revision(damaged) > revision_of(member) or bool(find_lacking(member.keyless, damaged.keyless))
-    return is_ahead and not has_continued_without(member, damaged)
+    # The WALs could not be compared, so the databases decide.
+    if has_continued_without(member, damaged):
+        return False
+    if stored_revision(damaged) > revision_of(member):
+        return True
+    # A change of users, roles or leases does not raise the revision.
+    return bool(find_lacking(member.keyless, damaged.keyless))
 
 
 def has_continued_without(member: HostFacts, damaged: HostFacts) -> bool:
     """Return whether a member serves, or has entries where those of a damaged member are, so that the two cannot be combined."""
     if member.api.is_healthy or member.name in damaged.unrelated_to:
         return True
-    if fork := damaged.forks.get(member.name):
+    fork = damaged.forks.get(member.name)
+    if fork:
         return fork.is_conflict
     data = member.data
-    return data is not None and not data.is_damaged and 0 < stored_index(damaged) <= data.last_committed
+    if data is None or data.is_damaged:
+        return False  # Nothing reliable shows how far this member got.
+    return 0 < stored_index(damaged) <= data.last_committed
 
 
 def stored_revision(facts: HostFacts) -> int:
     """Return the revision of the database of a member that does not serve; 0 if it is unreadable."""
-    return (facts.data.revision if facts.data else None) or facts.db_only_revision
+    if facts.data and facts.data.revision:
+        return facts.data.revision
+    return facts.db_only_revision
 
 
 def stored_index(facts: HostFacts) -> int:
     """Return the consistent index of the database of a member that does not serve; 0 if it is unreadable."""
-    return (facts.data.consistent_index if facts.data else None) or facts.db_only_index
+    if facts.data and facts.data.consistent_index:
+        return facts.data.consistent_index
+    return facts.db_only_index
 
 
 def _extent(excess: Excess) -> tuple[int, int]:
+    """Return a sort key that is greater for more data."""
     last_index = excess.fork.last[1] if excess.fork else 0
     return max(last_index, stored_index(excess.facts)), stored_revision(excess.facts)
 
@@ -197,45 +219,62 @@ def _find_writes_in_wal(fork: Fork | None, kept: Kept) -> Writes:
     """Return the writes that may have been acknowledged. The commit index on disk lags behind, so it is no limit."""
     if fork is None:
         return Writes()
+    if kept.has_every_commit:
+        return fork.committed  # The other entries never reached a majority, so no client was told that they succeeded.
     candidate = kept.candidate
-    is_tail_unwanted = candidate is not None and (not candidate.keep_tail or fork.last <= candidate.last)
-    if kept.has_every_commit or is_tail_unwanted:
-        return fork.committed
+    if candidate is None:
+        return fork.written
+    if not candidate.keep_tail:
+        return fork.committed  # With `keep_tail: false`, the operator has chosen to discard uncommitted entries.
+    if fork.last <= candidate.last:
+        return fork.committed  # The kept WAL is at least as new in Raft's order, so it would overwrite the rest.
     return fork.written
 
 
 def _is_database_ahead(facts: HostFacts, kept: Kept, fork: Fork | None) -> bool:
+    """Return whether the database of a member that cannot start may have keys that the kept data lacks."""
     revision = stored_revision(facts)
     index = stored_index(facts)
     if revision <= 1:
-        return False
-    if any(member.name in facts.unrelated_to for member in kept.hosts):
-        return True
+        return False  # It is unreadable or empty. The first write makes revision 2.
+    if _is_unrelated(facts, kept):
+        return True  # Between separate histories, a lower revision does not mean that the writes are contained.
     if fork and 0 < fork.common_index < index and fork.committed.count:
-        return True
+        return True  # It has applied entries after the two WALs parted, and writes were committed there.
     if revision <= revision_of(kept.best):
         return False
     if kept.candidate is None:
-        return True
-    # The stopped member's WAL may have the writes that its database lacks.
-    return not 0 < index <= kept.candidate.last_kept or revision > kept.candidate.max_revision
+        return True  # A quorum has applied all that it has committed, and is still behind.
+    # The stopped member's WAL may have the writes that its database lacks. It must then reach this database's index,
+    # and have enough entries to produce its revision.
+    is_in_kept_wal = 0 < index <= kept.candidate.last_kept and revision <= kept.candidate.max_revision
+    return not is_in_kept_wal
+
+
+def _is_unrelated(facts: HostFacts, kept: Kept) -> bool:
+    """Return whether a member has no WAL entry and no database record in common with one of the kept members."""
+    return any(member.name in facts.unrelated_to for member in kept.hosts)
 
 
 def _describe_keyless_loss(facts: HostFacts, kept: Kept) -> str:
     """Return a list item about the users, roles and leases that only a database has; empty if there are none."""
-    if facts.keyless is None or stored_revision(facts) <= 1:
+    if facts.keyless is None:
         return ""
+    if stored_revision(facts) <= 1:
+        return ""  # A database that has never had a key counts as empty.
     member = kept.best
     index = stored_index(facts)
     if kept.candidate and kept.candidate.consistent_index < index <= kept.candidate.last_kept:
         return ""  # The stopped member's WAL has the entries that its database lacks.
     if member.keyless is None:
+        # Nothing can be compared, so any entry beyond those of the kept member may be such a change.
         if index <= _last_kept_index(kept):
             return ""
         return (
             f"- Keeping {member.name} may lose changes of users, roles or leases that only {facts.name} has. "
             f"Those of {member.name} could not be read."
         )
+    # A leader that an emptied member has elected may have put other entries at the same indexes.
     may_have_parted = bool(find_blank_voters(kept.hosts))
     lacking = find_lacking(member.keyless, facts.keyless, may_have_parted=may_have_parted)
     return describe_keyless(member.name, facts.name, lacking)
@@ -263,9 +302,10 @@ def _describe_loss(facts: HostFacts, kept: HostFacts, in_wal: Writes, compare: C
         doubt = shortfall.doubt if revision < revision_of(kept) else ""  # Later writes may be among the differences.
         in_database = describe_choice(kept.name, facts.name, replace(shortfall.keys, doubt=doubt))
         if in_wal.last_index <= stored_index(facts):
-            return in_database
+            return in_database  # The database has applied every write of the WAL, so they would be counted twice.
     if in_wal.count:
         return lines(in_database, describe_writes(kept.name, facts.name, in_wal))
+    # Neither keys nor entries could be counted, so only the revisions are left.
     positions = (
         f"The database of {facts.name} is at revision {revision}, and that of {kept.name} at {revision_of(kept)}."
     )
@@ -277,12 +317,17 @@ def _describe_loss(facts: HostFacts, kept: HostFacts, in_wal: Writes, compare: C
 
 
 def _describe_opposite_loss(facts: HostFacts, kept: Kept, fork: Fork | None, compare: Compare | None) -> str:
+    """Return a list item about the kept data's writes that a salvage of this member would lose; empty if none."""
     member = kept.best
     if fork and fork.common_index:
-        return describe_writes(facts.name, member.name, fork.other_writes) if fork.other_writes.count else ""
-    is_unrelated = any(member.name in facts.unrelated_to for member in kept.hosts)
-    if not (is_unrelated or member.api.is_healthy or (fork and fork.is_conflict)):
+        # The WALs share an entry, so they show exactly what the kept member has committed since.
+        if fork.other_writes.count:
+            return describe_writes(facts.name, member.name, fork.other_writes)
         return ""
+    is_unrelated = _is_unrelated(facts, kept)
+    has_other_entries = fork is not None and fork.is_conflict
+    if not (is_unrelated or member.api.is_healthy or has_other_entries):
+        return ""  # The kept member has merely lagged, so a key that differs there is an older one.
     shortfall = compare(facts, member) if compare else None
     if shortfall and shortfall.count:
         return describe_choice(facts.name, member.name, replace(shortfall.keys, doubt=shortfall.doubt))

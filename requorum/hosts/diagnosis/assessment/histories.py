@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import IntEnum
+from typing import NamedTuple
 
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.bump import MARGIN
@@ -60,7 +62,10 @@ class History:
     @property
     def voter(self) -> HostFacts | None:
         """The best host that can be the survivor; None if there are only learners, removed members and damaged data."""
-        return next((f for f in self.hosts if own_id(f) in voter_ids(f) and not is_damaged(f)), None)
+        for facts in self.hosts:
+            if own_id(facts) in voter_ids(facts) and not is_damaged(facts):
+                return facts
+        return None
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -76,25 +81,41 @@ class History:
 
     def is_younger(self, other: History) -> bool:
         """Return whether emptied hosts of the other history have bootstrapped this one."""
-        is_found = any(has_bootstrapped_since(new, old) for new in self.hosts for old in other.hosts)
-        return is_found or (self.is_blank and not other.is_blank)
+        for facts in self.hosts:
+            if any(has_bootstrapped_since(facts, original) for original in other.hosts):
+                return True
+        # A cluster to which no user has written is never the original, even if it has other addresses.
+        return self.is_blank and not other.is_blank
 
 
 def find_contenders(reached: Sequence[HostFacts]) -> list[HostFacts]:
     """Return the hosts that have data, except those that Requorum's own recovery or restore has left behind."""
-    new = {facts.name for facts in reached if is_empty_control_plane(facts)}  # It may have an old member's IDs.
-    superseded = find_superseded(reached).keys() - new
-    originals = [f for f in reached if not any(has_bootstrapped_since(f, other) for other in reached if other is not f)]
-    stale = find_stale_members(originals).keys() - new
-    removers = [f for f in originals if f.name not in stale and not is_half_forced(f)]
-    return [
-        facts
-        for facts in reached
-        if has_history(facts) and facts.name not in superseded
-        if not (
-            facts.name in stale and any(_has_removed(f, facts) and is_removed_by_recovery(f, facts) for f in removers)
-        )
-    ]
+    # An empty control plane may have an old member's IDs. It must be discarded as a history, not taken for that member.
+    empty_control_planes = {facts.name for facts in reached if is_empty_control_plane(facts)}
+    superseded = find_superseded(reached).keys() - empty_control_planes
+    # A bootstrapped cluster that does not list the original members has not removed them.
+    originals = [facts for facts in reached if not _is_bootstrapped(facts, reached)]
+    stale = find_stale_members(originals).keys() - empty_control_planes
+    # A removed member does not speak for the cluster, and an interrupted forced start has removed nobody.
+    removers = [facts for facts in originals if facts.name not in stale and not is_half_forced(facts)]
+
+    contenders = []
+    for facts in reached:
+        if not has_history(facts) or facts.name in superseded:
+            continue
+        # A member that was forced out by hand stays a contender, because nobody has decided about its writes.
+        if facts.name in stale and _is_left_by_recovery(facts, removers):
+            continue
+        contenders.append(facts)
+    return contenders
+
+
+def _is_bootstrapped(facts: HostFacts, reached: Sequence[HostFacts]) -> bool:
+    return any(has_bootstrapped_since(facts, other) for other in reached if other is not facts)
+
+
+def _is_left_by_recovery(old: HostFacts, removers: Sequence[HostFacts]) -> bool:
+    return any(_has_removed(remover, old) and is_removed_by_recovery(remover, old) for remover in removers)
 
 
 def group_by_history(
@@ -104,20 +125,24 @@ def group_by_history(
 
     Unless the run can compare keys, a stopped member that was forced out and shows no later write counts as removed.
     """
-    found: list[History] = []
+    owners = owners or {}
+    histories: list[History] = []
     copies = []
+    # The checks compare a host with members that have at least as much data, so those must be placed first.
     for facts in sorted(hosts, key=_extent, reverse=True):
-        if owner := (owners or {}).get(facts.name):
+        owner = owners.get(facts.name)
+        if owner:
             copies.append(History((facts,), f"{facts.name} has the data of the member of {owner}.", is_copy=True))
             continue
-        reasons = [next(_obstacles(history, facts, can_compare=can_compare), "") for history in found]
-        fitting = [at for at, reason in enumerate(reasons) if not reason]
+        obstacles = [next(_obstacles(history, facts, can_compare=can_compare), "") for history in histories]
+        fitting = [position for position, obstacle in enumerate(obstacles) if not obstacle]
         if fitting:
-            at = _choose_among(fitting, found, facts)
-            found[at] = replace(found[at], hosts=(*found[at].hosts, facts))
+            position = _choose_among(fitting, histories, facts)
+            histories[position] = replace(histories[position], hosts=(*histories[position].hosts, facts))
         else:
-            found.append(History((facts,), "".join(reasons[:1])))
-    return found + copies
+            evidence = obstacles[0] if obstacles else ""
+            histories.append(History((facts,), evidence))
+    return histories + copies
 
 
 def _choose_among(fitting: Sequence[int], histories: Sequence[History], facts: HostFacts) -> int:
@@ -127,9 +152,14 @@ def _choose_among(fitting: Sequence[int], histories: Sequence[History], facts: H
     ignores that cluster's entries, and still belongs to the original history.
     """
     data = facts.data
-    if data is None or data.log is None or (data.consistent_index or 0) <= data.log.last_index:
+    if data is None or data.log is None:
         return fitting[0]
-    return min(fitting, key=lambda at: any(map(histories[at].is_younger, histories)))
+    has_new_wal = (data.consistent_index or 0) > data.log.last_index
+    if has_new_wal:
+        for position in fitting:
+            if not any(map(histories[position].is_younger, histories)):
+                return position
+    return fitting[0]
 
 
 def is_contained(other: HostFacts, kept: HostFacts) -> bool:
@@ -138,10 +168,13 @@ def is_contained(other: HostFacts, kept: HostFacts) -> bool:
     kept_data = kept.on_disk
     if data is None or data.log is None or kept_data is None or kept_data.log is None:
         return False
-    if data.cluster_id != kept_data.cluster_id or revision_of(other) > revision_of(kept):
-        return False
+    if data.cluster_id != kept_data.cluster_id:
+        return False  # The indexes and terms of two clusters say nothing about each other.
+    if revision_of(other) > revision_of(kept):
+        return False  # Its database has writes that the kept one lacks, whatever the WALs suggest.
     if not (_is_described_by_wal(other) and _is_described_by_wal(kept)):
         return False
+    # A WAL that has lost its end stops before the last entry that the member has committed.
     end = max(data.log.last_index, data.last_committed)
     if _find_forced_removals(kept, data):
         return _has_ended_before_force(other, data, kept, kept_data, end)
@@ -172,18 +205,20 @@ def _has_ended_before_force(other: HostFacts, data: DataDir, kept: HostFacts, ke
         return False
     if not forced_changes(other) <= forced_changes(kept):  # It has had a forced start of its own.
         return False
+    # The part before the forced start must really be shared. A second bootstrap has the same IDs and indexes.
     return kept.name not in other.unrelated_to and not first_difference((other, data), (kept, kept_data))
 
 
 def _is_prefix(data: DataDir, kept_data: DataDir, end: int) -> bool:
-    """Return whether a WAL overlaps the kept one and ends no later, in Raft's order.
-
-    A copy of a member can have received entries only from the cluster's leaders, unless it was the only voter.
-    """
-    if data.error or kept_data.error or data.is_only_voter or kept_data.is_only_voter:
-        return False
-    if not data.samples.keys() & kept_data.samples.keys():  # No entry can be compared.
-        return False
+    """Return whether a WAL overlaps the kept one and ends no later, in Raft's order."""
+    if data.error or kept_data.error:
+        return False  # Damaged files do not show all that a member had.
+    if data.is_only_voter or kept_data.is_only_voter:
+        return (
+            False  # An only voter elects itself, so two copies of it can have different writes at one term and index.
+        )
+    if data.samples.keys().isdisjoint(kept_data.samples):
+        return False  # No entry can be compared.
     return (data.last_term, end) <= (kept_data.last_keepable_term, kept_data.last_keepable_index)
 
 
@@ -192,15 +227,18 @@ def _has_split(kept: HostFacts, other: HostFacts) -> bool:
     return are_contradictory(kept, other) or _has_left_out(kept, other) or _has_left_out(other, kept)
 
 
-def are_contradictory(one: HostFacts, other: HostFacts) -> bool:
+def are_contradictory(facts: HostFacts, other: HostFacts) -> bool:
     """Return whether the data of two hosts cannot come from one Raft log."""
-    first, second = sorted((one, other), key=_extent, reverse=True)
+    first, second = sorted((facts, other), key=_extent, reverse=True)
     return any(_contradictions(first, second, is_newest=True))
 
 
 def has_history(facts: HostFacts) -> bool:
     """Return whether a host serves, or has files that may contain a write."""
-    return facts.api.is_healthy or not (facts.data is None or facts.data.empty or facts.data.unwritten)
+    if facts.api.is_healthy:
+        return True
+    data = facts.data
+    return data is not None and not data.empty and not data.unwritten
 
 
 def is_damaged(facts: HostFacts) -> bool:
@@ -214,6 +252,7 @@ def identity(facts: HostFacts) -> str:
 
 
 def voter_ids(facts: HostFacts) -> set[int]:
+    """Return the IDs of the voters that a member reports, or else of those on its disk."""
     source = facts.api.members if facts.api.is_healthy else facts.data
     return voter_ids_of(source.members) if source else set()
 
@@ -227,6 +266,7 @@ def _obstacles(history: History, facts: HostFacts, *, can_compare: bool) -> Iter
         yield from _check_dropped_member(member, facts, can_compare=can_compare)
         yield from _check_dropped_member(facts, member, can_compare=can_compare)
         yield from _check_same_member(member, facts)
+    # The remaining checks compare the disks of two members that do not serve.
     if newest.data is None or facts.data is None or facts.data.error:
         return
     yield from _check_corrupt_alarm(newest, facts)
@@ -278,46 +318,81 @@ def _check_former_only_voter(newest: HostFacts, newer: DataDir, facts: HostFacts
 
 def _contradictions(first: HostFacts, second: HostFacts, *, is_newest: bool) -> Iterator[str]:
     """Yield the signs of two histories. `first` has more data, and `is_newest` says that no member has even more."""
-    for one, other in ((first, second), (second, first)):
-        if has_bootstrapped_since(one, other):
-            yield f"{one.name} started without data and has bootstrapped another cluster."
+    for facts, original in ((first, second), (second, first)):
+        if has_bootstrapped_since(facts, original):
+            yield f"{facts.name} started without data and has bootstrapped another cluster."
     if first.cluster_id and second.cluster_id and first.cluster_id != second.cluster_id:
         yield f"{first.name} has data of cluster {first.cluster_id:x}, and {second.name} of {second.cluster_id:x}."
-    a, b, both = first.on_disk, second.on_disk, f"{first.name} and {second.name}"
-    if second.api.is_healthy or b is None or b.error:  # Members of one quorum are compared by their hashes.
+
+    data = second.on_disk
+    if second.api.is_healthy:
+        return  # Members of one quorum are compared by their hashes.
+    if data is None or data.error:
+        return  # What could not be read contradicts nothing.
+    if first.api.is_healthy and data.is_damaged:
+        return  # It will not run again, and `excess` finds what only it has.
+    yield from _check_contents(first, second, data)
+
+    if first.api.is_healthy and is_newest:
+        yield from _against_quorum(first, second, data)
         return
-    if first.api.is_healthy and b.is_damaged:  # It will not run again, and `excess` finds what only it has.
+    if first.data is None or first.data.error:
         return
-    if a is not None and not a.error and (index := first_difference((first, a), (second, b))):
-        yield f"{both} have committed different entries at index {index}."
-    fork = second.forks.get(first.name)
-    if fork and fork.is_conflict and fork.committed.count and fork.common_index < last_committed(second, b):
+    if is_half_forced(first) or is_half_forced(second):
+        return  # The removals and entries of an interrupted forced start would look like a history of their own.
+    yield from _against_disk(first, first.data, second, data, is_newest=is_newest)
+
+
+def _check_contents(first: HostFacts, second: HostFacts, data: DataDir) -> Iterator[str]:
+    """Object to different WAL entries or database records at the same position. `data` is that of `second`."""
+    both = f"{first.name} and {second.name}"
+    first_data = first.on_disk
+    if first_data is not None and not first_data.error:
+        index = first_difference((first, first_data), (second, data))
+        if index:
+            yield f"{both} have committed different entries at index {index}."
+    if _has_overwritten_commits(first, second, data):
         yield f"{second.name} has committed writes where the WAL of {first.name} has other entries."
     if first.name in second.unrelated_to:
         yield f"{both} have different records at the same revision."
-    if first.api.is_healthy and is_newest:
-        yield from _against_quorum(first, second, b)
-    elif first.data is not None and not (first.data.error or is_half_forced(first) or is_half_forced(second)):
-        yield from _against_disk(first, first.data, second, b, is_newest=is_newest)
+
+
+def _has_overwritten_commits(first: HostFacts, second: HostFacts, data: DataDir) -> bool:
+    fork = second.forks.get(first.name)
+    if fork is None or not fork.is_conflict:
+        return False
+    if not fork.committed.count:
+        return False  # A new leader overwrites uncommitted entries within one history.
+    # The fork also counts entries that only a recovery has marked as committed, which `last_committed` leaves out.
+    return fork.common_index < last_committed(second, data)
 
 
 def _against_quorum(serving: HostFacts, facts: HostFacts, data: DataDir) -> Iterator[str]:
-    status, listed, name = serving.api.status, {member.id: member for member in serving.members}, facts.name
+    """Compare a member that does not serve with a quorum, which must know all that the member has committed."""
+    status = serving.api.status
+    listed = {member.id: member for member in serving.members}
     if status is None:
         return
-    own, committed = listed.get(data.node_id or 0), last_committed(facts, data)
+    name = facts.name
+    own = listed.get(data.node_id or 0)
+    # Within one history, a removed ID never returns.
     if removals(facts) & listed.keys():
         yield f"The data of {name} has removed a member that the running cluster still lists."
+    # A restore starts the indexes again, so the leader would send it entries that its database already contains.
     if own and data.is_freshly_restored and data.last_committed < status.raft_index:
         yield f"{name} has a restored snapshot, and the running cluster is at entry {status.raft_index}."
-    if own and own.is_learner and facts.processes and (facts.marker or serving.marker):
+    is_running_learner = own and own.is_learner and facts.processes
+    if is_running_learner and (facts.marker or serving.marker):
         return  # It is joining while clients write, and may have been read after the leader.
+    # If a stopped member has newer data than the quorum, that quorum may be a new, empty cluster.
+    committed = last_committed(facts, data)
     if (data.revision or 0) > status.revision or committed > status.raft_index:
         yield (
             f"{name} is at revision {data.revision} and has committed entry {committed}. "
             f"The running cluster is at revision {status.revision}, entry {status.raft_index}."
         )
     # No entry can come from a later term than the quorum's, because a majority voted for the leader that sent it.
+    # The entries of an interrupted forced start are the exception, because no leader has sent them.
     if own and data.last_term > status.raft_term and not is_half_forced(facts):
         yield f"The WAL of {name} ends in term {data.last_term}, but the running cluster is in term {status.raft_term}."
 
@@ -328,41 +403,71 @@ def _against_disk(
     """Compare two stopped members. Only the newest WAL must contain everything that is committed."""
     if newer.last is None or newer.db is None or data.last is None:
         return
-    name, end = facts.name, newer.last[1]
-    if is_newest and not newer.has_outdated_members and removals(facts) & {m.id for m in newer.eventual_members}:
+    name = facts.name
+    _, own_end = data.last
+    _, end = newer.last
+    # An outdated member list may simply predate the removal.
+    must_know_removals = is_newest and not newer.has_outdated_members
+    if must_know_removals and removals(facts) & {member.id for member in newer.eventual_members}:
         yield f"The data of {name} has removed a member that the newer WAL of {first.name} still lists."
     if has_advanced(first, facts) or has_advanced(facts, first):
         yield f"One of {first.name} and {name} has removed the other, which continued without knowing of that."
     # The bootstrap entries are the same in a restored WAL and in the original, so no single entry reveals a restore.
-    if data.is_freshly_restored and end > data.last[1]:
+    if data.is_freshly_restored and end > own_end:
         yield f"{name} has a restored snapshot, and the WAL of {first.name} continues to entry {end}."
-    if is_newest and (committed := min(last_committed(facts, data), data.last[1])) > end:
+    # The leader of a later term has every entry that was committed before.
+    committed = min(last_committed(facts, data), own_end)
+    if is_newest and committed > end:
         yield f"{name} has committed entry {committed}. The WAL of {first.name} is from a later term, but ends before it."
-    # In one history the same entries produce the same revisions, at most one each. One more is tolerated, because etcd
-    # 3.5.0 to 3.5.2 could save an entry's index before its revision.
-    early, late = sorted((one.consistent_index or 0, one.revision or 0) for one in (data, newer))
+    # A revision bump adds about `MARGIN` revisions without any entry, and marks them as compacted. It follows a forced
+    # start, so it explains the gap only to a member that was removed.
     is_bumped = data.node_id in newer.db.removed and newer.db.compact_revision - (data.revision or 0) > MARGIN // 2
-    if not is_bumped and not -1 <= late[1] - early[1] <= late[0] - early[0] + 1:
+    if not is_bumped and not _can_share_wal(data, newer):
         yield (
             f"{name} is at revision {data.revision} after entry {data.consistent_index}, and {first.name} at "
             f"{newer.revision} after entry {newer.consistent_index}. One WAL cannot produce both databases."
         )
 
 
+class _Applied(NamedTuple):
+    """How far a database has got."""
+
+    consistent_index: int
+    revision: int
+
+
+def _can_share_wal(first: DataDir, second: DataDir) -> bool:
+    """Return whether the entries between two databases can explain the difference between their revisions."""
+    early, late = sorted(_Applied(data.consistent_index or 0, data.revision or 0) for data in (first, second))
+    entries = late.consistent_index - early.consistent_index
+    revisions = late.revision - early.revision
+    # Each entry adds at most one revision. One more or less is tolerated, because etcd 3.5.0 to 3.5.2 could save an
+    # entry's index before its revision.
+    return -1 <= revisions <= entries + 1
+
+
 def _has_left_out(remover: HostFacts, old: HostFacts) -> bool:
     """Return whether a forced start or a restore has made the cluster of `remover` without the member of `old`."""
-    if own_id(old) is None:  # Its WAL is unreadable.
-        is_new = remover.forced or bool(forced_changes(remover)) or is_restored(remover)
-        is_manual = is_new and not (remover.forced_by or remover.restored_by)
-        return is_manual and remover.urls_of_members.isdisjoint(old.conf.peer_urls)
+    old_id = own_id(old)
+    if old_id is None:  # Its WAL is unreadable, so only its URLs identify it.
+        return _is_made_by_hand(remover) and remover.urls_of_members.isdisjoint(old.conf.peer_urls)
     if not _has_removed(remover, old):
         return False
     if old.api.is_healthy:  # A member that a quorum has removed does not serve.
         return True
-    if entries := [c for c in conf_changes(remover) if c.kind == "remove" and c.node_id == own_id(old)]:
+    entries = [change for change in conf_changes(remover) if change.kind == "remove" and change.node_id == old_id]
+    if entries:
         return any(change.forced for change in entries)
-    voters = voter_ids(old)  # The entry was not read. A forced start leaves only one of them.
-    return len(voters) > 1 and len(voters & voter_ids(remover)) <= 1
+    # The entry of the removal was not read. A forced start still shows, because it leaves only one of the old voters.
+    old_voters = voter_ids(old)
+    return len(old_voters) > 1 and len(old_voters & voter_ids(remover)) <= 1
+
+
+def _is_made_by_hand(facts: HostFacts) -> bool:
+    """Return whether someone other than Requorum has forced or restored a host's cluster."""
+    if facts.forced_by or facts.restored_by:
+        return False
+    return facts.forced or bool(forced_changes(facts)) or is_restored(facts)
 
 
 def _has_removed(remover: HostFacts, old: HostFacts) -> bool:
@@ -371,9 +476,26 @@ def _has_removed(remover: HostFacts, old: HostFacts) -> bool:
     return own_id(old) in removals(remover)
 
 
+class _Trust(IntEnum):
+    """How well a host's data can stand for its history. A greater value is better."""
+
+    UNREADABLE = 0
+    HALF_FORCED = 1
+    READABLE = 2
+    SERVING = 3
+
+
 def _extent(facts: HostFacts) -> tuple[int, ...]:
-    if facts.api.is_healthy and (status := facts.api.status):
-        return 3, status.revision, status.raft_index
+    """Return a sort key that is greater for data that can be trusted more, and then for more data."""
+    status = facts.api.status
+    if facts.api.is_healthy and status:
+        return _Trust.SERVING, status.revision, status.raft_index
     data = facts.data
-    rank = 0 if data is None or data.error else 1 if is_half_forced(facts) else 2
-    return rank, *((data.last if data else None) or (0, 0))
+    if data is None:
+        return _Trust.UNREADABLE, 0, 0
+    term, index = data.last or (0, 0)
+    if data.error:
+        return _Trust.UNREADABLE, term, index
+    if is_half_forced(facts):  # Its last entries are its own removals, which must not outrank a client's write.
+        return _Trust.HALF_FORCED, term, index
+    return _Trust.READABLE, term, index

@@ -74,24 +74,43 @@ class Assessment:
 
 
 def assess_discarded(selection: Selection) -> list[Assessment]:
-    is_running = selection.kept is not None and any(f.unit.is_running or f.processes for f in selection.kept.hosts)
+    """Assess the hosts whose history is not kept."""
+    assessments = []
+    for facts in selection.discarded:
+        is_bootstrapped = facts.name in selection.bootstrapped
+        reason = BOOTSTRAPPED if is_bootstrapped else OTHER_HISTORY
+        is_unsafe = _is_unsafe_to_start(facts, selection, is_bootstrapped=is_bootstrapped)
+        assessments.append(
+            Assessment(facts.name, Standing.APART, identity(facts), reason, is_unsafe_to_start=is_unsafe)
+        )
+    return assessments
 
-    def assess(facts: HostFacts) -> Assessment:
-        is_new = facts.name in selection.bootstrapped
-        is_unsafe = bool(selection.exposed) or (bool(facts.unit.forces) and len(voter_ids(facts)) > 1)
-        is_unsafe |= is_new and (is_running or is_blank(facts))
-        reason = BOOTSTRAPPED if is_new else OTHER_HISTORY
-        return Assessment(facts.name, Standing.APART, identity(facts), reason, is_unsafe_to_start=is_unsafe)
 
-    return [assess(facts) for facts in selection.discarded]
+def _is_unsafe_to_start(facts: HostFacts, selection: Selection, *, is_bootstrapped: bool) -> bool:
+    """Return whether an abort has to leave a discarded member stopped."""
+    if selection.exposed:
+        return True  # Its leader could again send entries to a kept member that has no quorum of its own.
+    if facts.unit.forces and len(voter_ids(facts)) > 1:
+        return True  # Its settings have --force-new-cluster, so a start would remove its peers.
+    if not is_bootstrapped:
+        return False
+    if is_blank(facts):
+        return True  # Clients would be served an empty cluster.
+    # A bootstrapped cluster can have the old IDs, so a kept member that is running would follow its leader.
+    kept_hosts = selection.kept.hosts if selection.kept else ()
+    return any(kept.unit.is_running or kept.processes for kept in kept_hosts)
 
 
 def note_interference(survey: Survey, selection: Selection) -> Survey:
     """Return the survey with what the running members of other histories do to the kept ones."""
+    noted = dict(survey)
     # What these serve comes from the other cluster's leader, so only their disks count.
-    noted = {**survey, **{facts.name: as_stopped(facts, facts.on_disk) for facts in selection.entangled}}
+    for facts in selection.entangled:
+        noted[facts.name] = as_stopped(facts, facts.on_disk)
+    # A running copy of a kept member takes that member's connections, so sound members stop responding.
+    # Without this note they would be blamed for it, and offered for replacement.
     running = {identity(facts) for facts in selection.discarded if facts.processes}
-    if selection.kept and running & set(map(identity, selection.kept.hosts)):
+    if selection.kept and any(identity(facts) in running for facts in selection.kept.hosts):
         for facts in reached_hosts(noted):
             if not facts.api.is_healthy:
                 noted[facts.name] = replace(facts, is_disturbed=True)
@@ -110,8 +129,10 @@ def find_discarded_before_abort(inventory: Inventory, survey: Survey) -> list[st
     """
     reached = reached_hosts(survey)
     selection = select_history(inventory, reached, Means(discarded=recorded_details(reached, HISTORIES)))
-    bootstrapped = [] if selection.problems else selection.bootstrapped
-    return [*(facts.name for facts in selection.settled), *bootstrapped]
+    discarded = [facts.name for facts in selection.settled]
+    if not selection.problems:  # While a decision is missing, the selection is only a recommendation.
+        discarded += selection.bootstrapped
+    return discarded
 
 
 def find_begun_replacements(inventory: Inventory, survey: Survey) -> dict[str, str]:
@@ -119,12 +140,17 @@ def find_begun_replacements(inventory: Inventory, survey: Survey) -> dict[str, s
 
     The fence may have cut off the service log, and a stopped member cannot be compared, so the marker has to remember.
     """
-    recorded = recorded_details(reached_hosts(survey), REPLACE)
-    return {
-        facts.name: recorded[_hex_id(facts)]
-        for facts in reached_hosts(survey)
-        if _hex_id(facts) in recorded and facts.name != inventory.etcd.survivor
-    }
+    reached = reached_hosts(survey)
+    recorded = recorded_details(reached, REPLACE)
+    reasons = {}
+    for facts in reached:
+        if facts.name == inventory.etcd.survivor:
+            continue  # The operator has since chosen to keep this data.
+        # The record names the member and not its host, or the new member on that host would be replaced too.
+        member = _hex_id(facts)
+        if member in recorded:
+            reasons[facts.name] = recorded[member]
+    return reasons
 
 
 def find_sound(inventory: Inventory, survey: Survey, ranked: Sequence[Candidate]) -> list[Candidate]:
@@ -158,7 +184,8 @@ def assess_hosts(
         facts = survey[name]
         if not isinstance(facts, HostFacts):
             return Assessment(name, Standing.UNINSPECTED)
-        member, data = _hex_id(facts), facts.data
+        member = _hex_id(facts)
+        # This comes first, because a replacement that has already removed the member would make it look stale.
         if name in begun:
             return Assessment(name, Standing.FAULTY, member, begun[name])
         if facts not in current:
@@ -167,18 +194,27 @@ def assess_hosts(
         if name in given_up:
             reason = DAMAGED_HAS_MORE
         if reason:
-            error = as_sentence(data.error) if data else ""
-            if not error and data and data.crash:
-                said, is_predicted = data.crash.message, data.crash.is_predicted
-                error = f"It cannot start, because {said}." if is_predicted else f"Its last error was: {said}"
-            return Assessment(name, Standing.FAULTY, member, reason, error)
+            return Assessment(name, Standing.FAULTY, member, reason, _describe_error(facts.data))
         return Assessment(name, Standing.OWN if has_history(facts) else Standing.EMPTY, member)
 
     return [assess(name) for name in survey]
 
 
 def _hex_id(facts: HostFacts) -> str:
-    return f"{member:x}" if (member := own_id(facts)) else ""
+    member_id = own_id(facts)
+    return f"{member_id:x}" if member_id else ""
+
+
+def _describe_error(data: DataDir | None) -> str:
+    """Return why Requorum cannot read the data, or else why etcd crashes on it; empty if neither applies."""
+    if data is None:
+        return ""
+    error = as_sentence(data.error)
+    if error or not data.crash:
+        return error
+    if data.crash.is_predicted:
+        return f"It cannot start, because {data.crash.message}."
+    return f"Its last error was: {data.crash.message}"
 
 
 def _find_fault(
@@ -186,6 +222,7 @@ def _find_fault(
 ) -> str:
     """Return why a member has to be replaced; empty if it need not be, or may not be without a decision."""
     data = facts.data
+    # A member that serves has no `data`, and one that was never written to has no files that could be at fault.
     if data is None or data.empty or data.unwritten:
         return rejection
     if data.error:
@@ -207,6 +244,7 @@ def _judge_unreadable_data(
         return ""  # Data that was not fetched, was being written or is not mounted is not known to be damaged.
     if _is_redundant(facts, data, current, sound):
         return UNREADABLE
+    # The loss counts as accepted only in favour of a survivor whose own data is usable.
     undamaged = [member.name for member in current if has_history(member) and not is_damaged(member)]
     if inventory.consent.allows(LossKind.UNREADABLE_DATA, naming=undamaged):
         return DAMAGED_MAY_HAVE_MORE
@@ -236,16 +274,21 @@ def _is_to_blame_for_crash(data: DataDir, current: Sequence[HostFacts], sound: S
 
 
 def _is_in_quorum(facts: HostFacts, data: DataDir, healthy: Sequence[HostFacts]) -> bool:
-    """Return whether the member has taken part in the running cluster, and no readable part of its data is ahead.
-
-    A cluster that emptied hosts have bootstrapped lists the member too, but has never learned its client URLs.
-    """
-    status = max((f.api.status for f in healthy if f.api.status), key=lambda one: one.raft_index, default=None)
+    """Return whether the member has taken part in the running cluster, and no readable part of its data is ahead."""
+    statuses = [peer.api.status for peer in healthy if peer.api.status]
     listed = healthy[0].api.members
-    member = listed.of(facts.conf.peer_urls) if listed else None
-    if status is None or member is None or not member.client_urls or (status.revision <= 1 and data.db is None):
+    if not statuses or not listed:
         return False
-    return _is_within(data, status.revision, (status.raft_term, status.raft_index))
+    member = listed.of(facts.conf.peer_urls)
+    if member is None:
+        return False  # A quorum does not vouch for the writes of a member that it does not know.
+    if not member.client_urls:
+        # A cluster that emptied hosts have bootstrapped lists the member too, but has never learned its client URLs.
+        return False
+    newest = max(statuses, key=lambda status: status.raft_index)
+    if newest.revision <= 1 and data.db is None:
+        return False  # The quorum has never had a write, so the unreadable database may have all of the real data.
+    return _is_within(data, newest.revision, (newest.raft_term, newest.raft_index))
 
 
 def _is_on_disk(facts: HostFacts, data: DataDir, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> bool:
@@ -253,20 +296,33 @@ def _is_on_disk(facts: HostFacts, data: DataDir, current: Sequence[HostFacts], s
     if not sound:
         return False
     best = sound[0]
-    other = next((one, one.data) for one in current if one.name == best.name and one.data)
-    if data.cluster_id not in (None, best.cluster_id) or first_difference((facts, data), other):
-        return False
+    best_host, best_data = next((host, host.data) for host in current if host.name == best.name and host.data)
+    if data.cluster_id not in (None, best.cluster_id):
+        return False  # These members know nothing of another cluster's writes.
+    if first_difference((facts, data), (best_host, best_data)):
+        return False  # It is another history under the same cluster ID.
     if not _is_within(data, best.max_revision, best.last):
         return False
+
+    # A majority has every committed entry, but an interrupted forced start has cut off the end of its member's WAL.
     voters = voter_ids_of(best.members)
-    startable = voters & {one.node_id for one in sound if not one.half_forced}
-    if len(startable) >= quorum_of(len(voters)) and (data.log or data.db):
+    startable = voters & {candidate.node_id for candidate in sound if not candidate.half_forced}
+    # Data of which nothing can be read passes the checks above, even if it is of another history.
+    is_partly_readable = bool(data.log or data.db)
+    if len(startable) >= quorum_of(len(voters)) and is_partly_readable:
         return True
-    if data.last is None or not data.samples.keys() & other[1].samples.keys():  # It may be of another history.
+
+    # Without a majority, the best member must be seen to have the whole WAL.
+    if data.last is None:
         return False
-    return data.last_committed <= data.last[1] and data.last <= best.last_keepable
+    if data.samples.keys().isdisjoint(best_data.samples):
+        return False  # No entry can be compared, so it may be of another history.
+    if data.last_committed > data.last[1]:
+        return False  # The WAL has lost its end, so it does not show how far the member got.
+    return data.last <= best.last_keepable
 
 
 def _is_within(data: DataDir, revision: int, last: tuple[int, int]) -> bool:
+    """Return whether no readable part of the data is beyond this revision, or this term and index."""
     term, index = last
     return (data.revision or 0) <= revision and data.last_committed <= index and data.last_term <= term

@@ -8,8 +8,10 @@ from dataclasses import dataclass, field
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.hosts.facts.host import HostFacts
 
-HISTORIES, REPLACE, FREE_SPACE = "histories", "replace", "nospace"
-"""The names of repairs, as markers store them."""
+# The names of repairs, as markers store them.
+HISTORIES = "histories"
+REPLACE = "replace"
+FREE_SPACE = "nospace"
 
 
 @dataclass(frozen=True)
@@ -53,5 +55,11 @@ def recorded_details(reached: Collection[HostFacts], repair: str) -> dict[str, s
     """Return what the markers of the newest unfinished recovery record about a repair."""
     markers = [facts.marker for facts in reached if facts.marker]
     newest = max((marker.recovery for marker in markers), default="")
-    repairs = (work for marker in markers if marker.recovery == newest for work in marker.repairs)
-    return {key: value for work in repairs if work.name == repair for key, value in work.details}
+    details: dict[str, str] = {}
+    for marker in markers:
+        if marker.recovery != newest:
+            continue  # A host that was away can still have the decisions of an earlier recovery.
+        for work in marker.repairs:
+            if work.name == repair:
+                details.update(work.details)
+    return details

@@ -32,13 +32,14 @@ def is_restored(facts: HostFacts) -> bool:
 
 
 def is_founder(data: DataDir) -> bool:
-    """Return whether a member took part in bootstrapping its cluster from nothing, according to its whole WAL.
-
-    That excludes a member that joined later, and a restored snapshot, whose revision its entries cannot have produced.
-    """
-    if data.error or data.log is None or data.db is None or data.db.revision > data.log.last_index:
+    """Return whether a member took part in bootstrapping its cluster from nothing, according to its whole WAL."""
+    if data.error or data.log is None or data.db is None:
         return False
-    return data.node_id in data.initial_members and not data.log.is_restored
+    if data.log.is_restored:
+        return False  # A restore writes the same first entries as a bootstrap, but begins with data.
+    if data.db.revision > data.log.last_index:
+        return False  # An entry adds at most one revision, so this database has come from a snapshot too.
+    return data.node_id in data.initial_members
 
 
 def find_blank_voters(hosts: Sequence[HostFacts]) -> list[HostFacts]:
@@ -46,18 +47,20 @@ def find_blank_voters(hosts: Sequence[HostFacts]) -> list[HostFacts]:
 
     Such a member has forgotten what it had acknowledged, so the leader that it elected may lack committed writes.
     """
-    found = []
+    voters = []
     for facts in hosts:
         log = facts.on_disk.log if facts.on_disk else None
         if log and log.blank_vote_term and all(change.term < log.blank_vote_term for change in log.conf_changes):
-            found.append(facts)
-    return found
+            voters.append(facts)
+    return voters
 
 
 def is_blank(facts: HostFacts) -> bool:
     """Return whether the whole WAL shows no write, except those that Kubernetes makes by itself."""
     data = facts.on_disk
-    return data is not None and (data.unwritten or (data.is_bare_control_plane and is_founder(data)))
+    if data is None:
+        return False
+    return data.unwritten or (data.is_bare_control_plane and is_founder(data))
 
 
 def is_empty_control_plane(facts: HostFacts) -> bool:
@@ -67,36 +70,64 @@ def is_empty_control_plane(facts: HostFacts) -> bool:
 
 def has_bootstrapped_since(facts: HostFacts, original: HostFacts) -> bool:
     """Return whether a host of the cluster of `original` has started without data, and has bootstrapped a cluster again."""
-    new, old = facts.on_disk, original.on_disk
-    if new is None or old is None or is_blank(original) or not is_founder(new):
+    new = facts.on_disk
+    old = original.on_disk
+    if new is None or old is None:
+        return False
+    if is_blank(original):
+        return False  # A cluster to which no user has written must never be preferred as the original.
+    if not is_founder(new):
         return False
     # A cluster without users' writes needs no clock, which may be wrong after a boot.
-    if not (is_blank(facts) or new.first_start > old.first_start > 0):
+    has_started_later = new.first_start > old.first_start > 0
+    if not (is_blank(facts) or has_started_later):
         return False
-    if old.cluster_id not in (None, new.cluster_id):  # Its settings list other initial members, or it is unrelated.
-        recorded = [line for marker in (original.own_marker, original.forced_by) if marker for line in marker.members]
-        urls = {url for m in old.members for url in m.peer_urls} | {url for line in recorded for url in urls_of(line)}
-        return bool(urls & set(facts.conf.peer_urls))
+    if old.cluster_id not in (None, new.cluster_id):
+        # Either its settings list other initial members, or it is an unrelated cluster. Only its URLs tell which.
+        return not _known_peer_urls(original, old).isdisjoint(facts.conf.peer_urls)
+    # The IDs are the same, so only the contents tell it from a member that has merely lagged.
     if first_difference((facts, new), (original, old)) or original.name in facts.unrelated_to:
         return True
     # The original's WAL has moved on, and a member that had followed it would have users' writes.
-    return is_blank(facts) and not new.samples.keys() & old.samples.keys()
+    return is_blank(facts) and new.samples.keys().isdisjoint(old.samples)
+
+
+def _known_peer_urls(facts: HostFacts, data: DataDir) -> set[str]:
+    """Return the peer URLs of a host's cluster. After a forced start, only the markers still have the old members."""
+    urls: set[str] = set()
+    for member in data.members:
+        urls.update(member.peer_urls)
+    for marker in (facts.own_marker, facts.forced_by):
+        if marker:
+            for line in marker.members:
+                urls.update(urls_of(line))
+    return urls
 
 
 def find_owner(facts: HostFacts, reached: Sequence[HostFacts], inventory: Inventory) -> str:
-    """Return the other host whose member's data this host has; empty if the data is its own.
-
-    A member that has only taken over another host's address still has the name in its settings. A copy that has run
-    has announced that name too, so the name does not count if the owner has the same member ID.
-    """
+    """Return the other host whose member's data this host has; empty if the data is its own."""
     listed = facts.api.members if facts.api.is_healthy else facts.data
-    member = next((one for one in listed.members if one.id == own_id(facts)), None) if listed else None
-    if member is None or set(member.peer_urls) & set(facts.conf.peer_urls):
+    if listed is None:
         return ""
-    owner = next((one for one in reached if set(member.peer_urls) & set(one.conf.peer_urls)), None)
-    if member.name == facts.conf.name and (owner is None or own_id(owner) != member.id):
+    own = next((member for member in listed.members if member.id == own_id(facts)), None)
+    if own is None or _is_advertising(facts, own.peer_urls):
         return ""
-    name = owner.name if owner else expected_host(member, inventory)
-    if not name and listed and any(set(one.peer_urls) & set(facts.conf.peer_urls) for one in listed.members):
+
+    owner = next((host for host in reached if _is_advertising(host, own.peer_urls)), None)
+    # A member that has only changed its address still has the name in its settings. A copy that has run has announced
+    # that name too, so the name does not count if the owner has the same member ID.
+    is_duplicate = owner is not None and own_id(owner) == own.id
+    if own.name == facts.conf.name and not is_duplicate:
+        return ""
+
+    owner_name = owner.name if owner else expected_host(own, inventory)
+    if owner_name == facts.name:
+        return ""  # The listed URL leads to this very host, so only its settings differ.
+    if not owner_name and any(_is_advertising(facts, member.peer_urls) for member in listed.members):
+        # The data itself lists this host as another member, so it is a copy, although its owner is unknown.
         return "a host that is not in the inventory"
-    return "" if name == facts.name else name
+    return owner_name
+
+
+def _is_advertising(facts: HostFacts, peer_urls: Sequence[str]) -> bool:
+    return not set(peer_urls).isdisjoint(facts.conf.peer_urls)

@@ -55,8 +55,11 @@ class RejoinedVoters:
 
     def allows_bump(self, inventory: Inventory) -> bool:
         """Return whether a forced start would be followed by a bump, which is its only purpose here."""
-        is_wanted = inventory.etcd.bump_revision is not False
-        return self.survivor.own_marker is not None or (is_wanted and can_bump(self.survivor))
+        if self.survivor.own_marker is not None:
+            return True  # A recovery has begun on this survivor, and a resumed run must reach the same verdict.
+        if inventory.etcd.bump_revision is False:
+            return False
+        return can_bump(self.survivor)
 
     @property
     def selection(self) -> Selection:
@@ -70,16 +73,30 @@ class RejoinedVoters:
 
 def find_rejoined_voters(kept: Sequence[HostFacts]) -> RejoinedVoters | None:
     """Return the voters that have restored the quorum without their data; None if the facts show none."""
-    with_data = [f for f in kept if f.has_data and not (f.data is not None and f.data.unwritten)]
+    with_data = [facts for facts in kept if _has_written_data(facts)]
     rejoined = tuple(filter(_has_voted_without_data, with_data))
+    if not rejoined:
+        return None
     others = [facts for facts in with_data if facts not in rejoined]
-    if not rejoined or len(others) != 1 or not (survivor := others[0]).advisor.implies_control_plane:
-        return None
+    if len(others) != 1:
+        return None  # If two members have kept their data, a quorum need not have included the one that is forced.
+    survivor = others[0]
+    if not survivor.advisor.implies_control_plane:
+        return None  # A working quorum is interrupted only for Kubernetes, whose clients need the bump.
     data = survivor.on_disk
-    if data is None or data.error or (survivor.own_marker is not None and not survivor.own_marker.forces):
+    if data is None or data.error:
+        return None  # Unreadable data cannot be shown to have every write.
+    if survivor.own_marker is not None and not survivor.own_marker.forces:
+        return None  # An unfinished recovery has kept this quorum, and must not turn into a forced start.
+    if not all(_depends_on(facts, survivor, data, len(rejoined)) for facts in rejoined):
         return None
-    all_depend = all(_depends_on(facts, survivor, data, len(rejoined)) for facts in rejoined)
-    return RejoinedVoters(rejoined, survivor) if all_depend else None
+    return RejoinedVoters(rejoined, survivor)
+
+
+def _has_written_data(facts: HostFacts) -> bool:
+    if facts.data is not None and facts.data.unwritten:
+        return False
+    return facts.has_data
 
 
 def _has_voted_without_data(facts: HostFacts) -> bool:
@@ -96,25 +113,40 @@ def _has_voted_without_data(facts: HostFacts) -> bool:
 def _depends_on(facts: HostFacts, survivor: HostFacts, data: DataDir, rejoined: int) -> bool:
     """Return whether a rejoined voter needs the survivor for a quorum, and has committed nothing that the survivor lacks."""
     own = facts.on_disk
-    if own is None or own.log is None or data.log is None or own.cluster_id != data.cluster_id:
+    if own is None or own.log is None or data.log is None:
         return False
-    voters = voter_ids_of((own if is_half_forced(survivor) else data).members)
-    if len(voters) < 3 or rejoined >= quorum_of(len(voters)) or own.node_id not in voters:
-        return False
+    if own.cluster_id != data.cluster_id:
+        return False  # It has voted in another cluster.
+    # An interrupted forced start has already removed the other voters from the survivor's list.
+    members = own.members if is_half_forced(survivor) else data.members
+    voters = voter_ids_of(members)
+    if len(voters) < 3:
+        return False  # The second member of a new cluster also votes with an empty WAL, and has lost nothing.
+    if rejoined >= quorum_of(len(voters)):
+        return False  # The rejoined voters may have acknowledged writes without the survivor.
+    if own.node_id not in voters:
+        return False  # A learner has not restored the quorum.
     if first_difference((facts, own), (survivor, data)):
-        return False
-    # A member that serves a linearizable read has every committed entry. The two disks were read at different times.
-    has_all = own.last_committed <= data.log.last_index and (own.log.commit_term or 0) <= data.last_term
-    return survivor.api.is_healthy or has_all
+        return False  # It has committed an entry that a forced start would lose.
+    if survivor.api.is_healthy:
+        # A member that serves a linearizable read has every committed entry. Its disk may seem to lag, because the two
+        # disks were read at different times.
+        return True
+    return own.last_committed <= data.log.last_index and (own.log.commit_term or 0) <= data.last_term
 
 
 def is_about_to_serve(facts: HostFacts, voters: int) -> bool:
-    """Return whether an emptied kubeadm node is starting, or has yet to try, and will then rejoin or bootstrap a cluster.
-
-    It does so if it lists every voter, or only itself. With any other list etcd exits.
-    """
-    is_node = facts.advisor.implies_control_plane
-    if not is_node or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
+    """Return whether an emptied kubeadm node is starting, or has yet to try, and will then rejoin or bootstrap a cluster."""
+    if not facts.advisor.implies_control_plane:
         return False
-    can_start = len({name for name, _ in facts.conf.initial_cluster}) in (1, voters)
-    return can_start and (bool(facts.processes) or "member" not in facts.machine.data_entries)
+    if facts.marker:
+        return False  # A recovery has taken charge of this host.
+    if stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
+        return False  # Nothing will start etcd, so the survey would wait in vain.
+    initial_members = {name for name, _ in facts.conf.initial_cluster}
+    if len(initial_members) not in (1, voters):
+        return (
+            False  # etcd bootstraps if it lists only itself, and rejoins if it lists every voter. Otherwise it exits.
+        )
+    has_tried = "member" in facts.machine.data_entries  # etcd creates that directory when it starts.
+    return bool(facts.processes) or not has_tried

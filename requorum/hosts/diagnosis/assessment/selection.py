@@ -43,8 +43,11 @@ from requorum.run.choices import describe_choice
 
 @dataclass(frozen=True)
 class Selection:
+    """The history that is kept, and the hosts whose data is discarded for it."""
+
     kept: History | None = None
     others: tuple[tuple[History, Shortfall], ...] = ()
+    """Each other history, with what the kept one lacks of it."""
     settled: tuple[HostFacts, ...] = ()
     """The hosts that an earlier step has compared for the last time. They are discarded too."""
     problems: tuple[Problem, ...] = ()
@@ -53,12 +56,20 @@ class Selection:
 
     @property
     def discarded(self) -> list[HostFacts]:
-        compared = (facts for history, _ in self.others for facts in history.hosts)
-        return sorted((*compared, *self.settled), key=lambda facts: facts.name)
+        hosts: list[HostFacts] = []
+        for history, _ in self.others:
+            hosts += history.hosts
+        hosts += self.settled
+        return sorted(hosts, key=lambda facts: facts.name)
 
     @property
     def losing(self) -> list[str]:
-        return [name for history, lacks in self.others if lacks.is_loss for name in history.names]
+        """The hosts that have, or may have, writes that the kept history lacks."""
+        names: list[str] = []
+        for history, lacks in self.others:
+            if lacks.is_loss:
+                names += history.names
+        return names
 
     @property
     def lost_keys(self) -> int:
@@ -68,23 +79,37 @@ class Selection:
     @property
     def bootstrapped(self) -> list[str]:
         """The hosts that have lost the kept data, and have then bootstrapped another cluster."""
-        histories = [*(history for history, _ in self.others), *group_by_history(self.settled)]
-        return [name for one in histories if self.kept and one.is_younger(self.kept) for name in one.names]
+        histories = [history for history, _ in self.others] + group_by_history(self.settled)
+        names: list[str] = []
+        for history in histories:
+            if self.kept and history.is_younger(self.kept):
+                names += history.names
+        return names
 
     @property
     def entangled(self) -> list[HostFacts]:
         """The kept members that have a quorum only with discarded ones, because Raft mistakes them for one cluster."""
-        healthy = [facts for facts in self.kept.hosts if facts.api.is_healthy] if self.kept else []
-        peers = {member for facts in self.discarded if facts.api.is_healthy for member in voter_ids(facts)}
-        return [
-            facts for facts in healthy if own_id(facts) in peers and len(healthy) < quorum_of(len(voter_ids(facts)))
-        ]
+        if self.kept is None:
+            return []
+        voters_of_others: set[int] = set()
+        for facts in self.discarded:
+            if facts.api.is_healthy:
+                voters_of_others |= voter_ids(facts)
+        healthy = [facts for facts in self.kept.hosts if facts.api.is_healthy]
+        entangled = []
+        for facts in healthy:
+            has_own_quorum = len(healthy) >= quorum_of(len(voter_ids(facts)))
+            if own_id(facts) in voters_of_others and not has_own_quorum:
+                entangled.append(facts)
+        return entangled
 
     @property
     def exposed(self) -> list[str]:
         """The kept members that run without a quorum of their own. Another history's leader can send them entries."""
-        has_leader = any(facts.api.is_healthy for facts in self.discarded)
-        running = [f for f in self.kept.hosts if f.unit.is_running or f.processes] if self.kept and has_leader else []
+        has_other_leader = any(facts.api.is_healthy for facts in self.discarded)
+        if self.kept is None or not has_other_leader:
+            return []
+        running = [facts for facts in self.kept.hosts if facts.unit.is_running or facts.processes]
         return [facts.name for facts in running if not facts.api.is_healthy or facts in self.entangled]
 
     def describe(self) -> tuple[str, ...]:
@@ -103,16 +128,21 @@ class Selection:
             notes.append(history.evidence)
             if history is not self.kept:
                 notes += (f"History {number}{text}" for text in _describe_kubernetes(history))
-        choices = []
-        for kept, other, lacks in self._comparisons():
-            choices.append(describe_choice(kept.best.name, other.best.name, replace(lacks.keys, doubt=lacks.doubt)))
-        doubts = {"" if lacks.count else lacks.doubt for _, _, lacks in self._comparisons()}
-        if self.alternatives and len(doubts) == 1 and all(doubts):  # One reason hides the loss of every choice.
-            choices = [f"Each choice may lose data. {doubts.pop()}"]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
         heading = f"The hosts have {len(histories)} separate histories. A higher revision does not mean newer data."
-        return (lines(heading, *table, *dict.fromkeys(notes), *choices),)
+        return (lines(heading, *table, *dict.fromkeys(notes), *self._describe_choices()),)
+
+    def _describe_choices(self) -> list[str]:
+        choices = []
+        doubts = set()
+        for kept, other, lacks in self._comparisons():
+            choices.append(describe_choice(kept.best.name, other.best.name, replace(lacks.keys, doubt=lacks.doubt)))
+            doubts.add("" if lacks.count else lacks.doubt)
+        # If no choice has a counted loss, and all for the same reason, that reason is given only once.
+        if self.alternatives and len(doubts) == 1 and all(doubts):
+            return [f"Each choice may lose data. {doubts.pop()}"]
+        return choices
 
     def _comparisons(self) -> Iterator[tuple[History, History, Shortfall]]:
         """Yield each history that could be kept, with another one and what it lacks of that."""
@@ -133,8 +163,10 @@ class Selection:
 
     def describe_loss(self, inventory: Inventory) -> str:
         """Return what is lost with the other histories. It has no counts, since they change while clients write."""
-        names, mixed = names_of(self.discarded), names_of(self.entangled)
+        names = names_of(self.discarded)
+        mixed = names_of(self.entangled)
         text = f"The survivor has every write that is on {names}."
+        # A discarded member that is still running can accept writes until it is fenced.
         may_lose = self.settled or self.losing or any(facts.processes for facts in self.discarded)
         if may_lose and inventory.consent.allows(LossKind.OTHER_HISTORY):
             text = f"Any write that is only on {names} is lost, as {acceptance(inventory)} allows. It stays in the backups."
@@ -176,6 +208,7 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     if not strangers and _is_decided(inventory, selection, is_named=named is not None, needs_choice=needs_choice):
         return selection
 
+    # A decision is missing. The flags that are offered keep a survivor that the operator has already named.
     survivor = database.name if database else _propose_survivor(kept)
     if named and inventory.etcd.survivor:
         survivor = inventory.etcd.survivor
@@ -215,6 +248,7 @@ def _group_undecided(
     together = []
     alone = []
     for facts in hosts:
+        # The data that this recovery has forced is the host's own from then on, even if it began as a copy.
         if not facts.forced_by_marker:
             owners[facts.name] = find_owner(facts, reached, inventory)
         # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
@@ -258,6 +292,7 @@ def _find_newer_database(inventory: Inventory, reached: Sequence[HostFacts], his
     """Return the named or else the newest host that has only a database, if that has more data than a history."""
     newer = []
     for facts in reached:
+        # The WAL may be on a disk that is not mounted. That disk has to be mounted rather than the database salvaged.
         is_available = facts.db_only_revision and not facts.machine.data_hidden
         if is_available and _is_database_newer(facts, history.best):
             newer.append(facts)
@@ -274,6 +309,7 @@ def _is_database_newer(facts: HostFacts, member: HostFacts) -> bool:
         return False  # The member's WAL has the entries that its database lacks.
     if facts.db_only_revision != revision_of(member):
         return facts.db_only_revision > revision_of(member)
+    # A change of users, roles or leases does not raise the revision.
     return bool(find_lacking(member.keyless, facts.keyless))
 
 
@@ -336,32 +372,44 @@ def _compare_alternatives(
 
 
 def compare_histories(kept: History, histories: Sequence[History], compare: Compare | None) -> Selection:
-    """Compare one history with the rest. No other host can stand for a damaged one, so that is compared by itself."""
-
-    def shortfall(other: History) -> Shortfall:
-        if other.is_blank or is_contained(other.best, kept.best):
-            return Shortfall()
-        return compare(kept.best, other.best) if compare else Shortfall(doubt="Its keys were not compared.")
-
-    parts = [
-        replace(history, hosts=hosts)
-        for history in histories
-        if history is not kept
-        for hosts in (tuple(f for f in history.hosts if not is_damaged(f)), *zip(filter(is_damaged, history.hosts)))
-        if hosts
-    ]
-    return Selection(kept, tuple((part, shortfall(part)) for part in parts))
+    """Compare one history with the rest."""
+    others = []
+    for history in histories:
+        if history is kept:
+            continue
+        for part in _split_off_damaged(history):
+            others.append((part, _find_shortfall(kept, part, compare)))
+    return Selection(kept, tuple(others))
 
 
-def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Problem:
+def _split_off_damaged(history: History) -> Iterator[History]:
+    """Yield the undamaged hosts together, and each damaged one alone. It may have keys that its peers never received."""
+    undamaged = tuple(facts for facts in history.hosts if not is_damaged(facts))
+    if undamaged:
+        yield replace(history, hosts=undamaged)
+    for facts in filter(is_damaged, history.hosts):
+        yield replace(history, hosts=(facts,))
+
+
+def _find_shortfall(kept: History, other: History, compare: Compare | None) -> Shortfall:
+    if other.is_blank or is_contained(other.best, kept.best):
+        return Shortfall()  # The WALs already show that nothing is lost, so no key has to be read.
+    if not compare:
+        return Shortfall(doubt="Its keys were not compared.")
+    return compare(kept.best, other.best)
+
+
+def ask_for_choice(selection: Selection, flags: Decisions, advice: str = "") -> Problem:
+    """Return the refusal that asks the operator to choose a history, and that offers these flags."""
     code = "split-history"
     if flags.replace:
         code = "foreign-cluster"
-    elif found.bootstrapped:
+    elif selection.bootstrapped:
         code = "other-cluster-bootstrapped"
-    elif any(history.is_copy for history, _ in found.others):
+    elif any(history.is_copy for history, _ in selection.others):
         code = "cloned-member"
-    losing, strangers = ", ".join(found.losing), ", ".join(flags.replace)
+    losing = ", ".join(selection.losing)
+    strangers = ", ".join(flags.replace)
     summary = lines(
         "The data on the hosts cannot form one cluster. Only one history can be kept.",
         losing and f"The data on {losing} has, or may have, writes that {flags.survivor} lacks.",
@@ -371,27 +419,31 @@ def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Prob
         "Do not start or restart etcd on any host. One history could overwrite another.",
         *(
             f"Decide soon: etcd is running on {name}, and the other leader can send it entries."
-            for name in found.exposed
+            for name in selection.exposed
         ),
         strangers and "If these are two clusters of yours, give each its own inventory.",
         advice,
         "If your clients depend on another history, name one of its hosts instead.",
         f"To keep the data of {flags.survivor}, {rerun_with(flags)}.",
-        f"The data on {names_of(found.discarded)} is then backed up and moved aside. It is not merged.",
+        f"The data on {names_of(selection.discarded)} is then backed up and moved aside. It is not merged.",
     )
     return Problem(code, "", summary, remedy, flags, Evidence.CONFLICTING_DATA)
 
 
 def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list[HostFacts]:
     """Return the hosts whose data no earlier decision has discarded. `--survivor` overrules such a decision."""
-    replaced = recorded_details(reached, REPLACE) if any(facts.api.is_healthy for facts in reached) else {}
-    names = {
-        facts.name
-        for facts in find_contenders(reached)
-        if f"{own_id(facts) or 0:x}" not in replaced
-        if not facts.machine.data_hidden  # It belongs to no history until it is mounted.
-        if not (facts.data and facts.data.error and inventory.consent.is_lost(facts.name))
-    }
+    # A replacement relies on the quorum for the member's writes. Once that quorum is gone, its data counts again.
+    has_quorum = any(facts.api.is_healthy for facts in reached)
+    replaced = recorded_details(reached, REPLACE) if has_quorum else {}
+    names = set()
+    for facts in find_contenders(reached):
+        if f"{own_id(facts) or 0:x}" in replaced:
+            continue
+        if facts.machine.data_hidden:
+            continue  # Data on a disk that is not mounted would be discarded with a history, without having been seen.
+        if facts.data and facts.data.error and inventory.consent.is_lost(facts.name):
+            continue  # It cannot be compared, and the operator has decided to do without it.
+        names.add(facts.name)
     chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
     return [facts for facts in reached if facts.name in names or (facts.name == chosen and has_history(facts))]
 
@@ -408,8 +460,9 @@ def _recommend(inventory: Inventory, histories: Sequence[History], keeping: part
     # Every choice loses writes, so the operator has to decide. The revision only suggests where most was written.
     # That is not enough to advise a salvage, which must also lose fewer keys than any other choice.
     fewest = min(keeping(history).lost_keys for history in ranked)
-    choices = [*ranked, *(history for history in damaged if 0 < keeping(history).lost_keys < fewest)]
-    wanted = [history for history in choices if not _is_unwanted(inventory, history)] or ranked
+    # A count of 0 means here that the keys could not be compared.
+    worth_salvaging = [history for history in damaged if 0 < keeping(history).lost_keys < fewest]
+    wanted = [history for history in ranked + worth_salvaging if not _is_unwanted(inventory, history)] or ranked
     return max(
         wanted, key=lambda history: (revision_of(history.best), history.is_serving, -len(keeping(history).losing))
     )
@@ -432,57 +485,78 @@ def _is_unwanted(inventory: Inventory, history: History) -> bool:
     return all(inventory.consent.is_lost(name) or inventory.host(name).replace for name in history.names)
 
 
-def _needs_choice(inventory: Inventory, kept: History, found: Selection) -> bool:
-    """Return whether the operator may want another history, because it may have clients or was chosen on purpose."""
-    if found.entangled:
-        return True
-    for history, _ in found.others:
-        if history.is_blank:
-            continue
-        if history.is_serving or _is_unwanted(inventory, kept):
-            return True
-        if is_damaged(kept.best) and not is_damaged(history.best) and not history.is_younger(kept):
-            return True  # The kept data needs a salvage, and the other could simply start.
-        for facts in history.hosts:
-            if facts.own_marker:  # An earlier recovery chose this host.
-                return True
-            listening = facts.urls_of_members.intersection(facts.listening_peer_urls)
-            if listening - kept.best.urls_of_members:  # Its members on unreachable hosts may be serving clients.
-                return True
-        # Someone restored the other history on purpose, or etcd itself doubts the kept one.
-        if not kept.is_serving and (any(map(is_restored, history.hosts)) or has_alarm(kept.best, CORRUPT)):
-            return True
-    return False
+def _needs_choice(inventory: Inventory, kept: History, selection: Selection) -> bool:
+    """Return whether the operator has to name the survivor even if no write is lost."""
+    if selection.entangled:
+        return True  # The kept members serve clients, and would lose their quorum with the discarded ones.
+    return any(_may_be_wanted(inventory, history, kept) for history, _ in selection.others)
 
 
-def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) -> tuple[str, ...]:
+def _may_be_wanted(inventory: Inventory, history: History, kept: History) -> bool:
+    """Return whether the operator may prefer a history to the kept one."""
+    if history.is_blank:
+        return False  # No user has written to it, so it cannot be chosen at all.
+    if history.is_serving:
+        return True  # Clients may depend on it.
+    if _is_unwanted(inventory, kept):
+        return True  # The operator meant to do without the very hosts that would be kept.
+    if is_damaged(kept.best) and not is_damaged(history.best) and not history.is_younger(kept):
+        return True  # The kept data needs a salvage, and the other could simply start.
+    for facts in history.hosts:
+        if facts.own_marker:
+            return True  # An earlier recovery chose this host.
+        listening = facts.urls_of_members.intersection(facts.listening_peer_urls)
+        if listening - kept.best.urls_of_members:
+            return True  # Its members on unreachable hosts may be serving clients.
+    if kept.is_serving:
+        return False  # The remaining reasons are too weak to question a working quorum.
+    # Someone restored the other history on purpose, or etcd itself doubts the kept one.
+    return any(map(is_restored, history.hosts)) or has_alarm(kept.best, CORRUPT)
+
+
+def _unnamed_strangers(inventory: Inventory, kept: History, selection: Selection) -> tuple[str, ...]:
     """Return the hosts of unrelated clusters that no decision names. They may be in the inventory by mistake."""
+    kept_urls = _known_urls(kept)
+    # A forced member lists only itself, so it may be linked to the kept history only through a third one.
+    related_urls = set(kept_urls)
+    for history, _ in selection.others:
+        urls = _known_urls(history)
+        if urls & kept_urls:
+            related_urls |= urls
 
-    def urls(history: History) -> set[str]:
-        known = {url for f in history.hosts for url in (*f.urls_of_members, *f.conf.peer_urls)}
-        known |= {url for f in history.hosts for _, url in f.conf.initial_cluster}
-        return {url for url in known if host_of(url) not in THIS_MACHINE}
+    strangers = []
+    for history, lacks in selection.others:
+        if not lacks.is_loss:
+            continue  # Discarding it loses nothing, whoever it belongs to.
+        if history.best.cluster_id == kept.best.cluster_id or _known_urls(history) & related_urls:
+            continue  # It has split from the kept cluster.
+        # A common key or `--accept-loss` is enough for a stopped cluster. A running one may serve another application.
+        is_dispensable = lacks.has_common_key or inventory.consent.allows(LossKind.UNRELATED_CLUSTER)
+        if is_dispensable and not history.best.processes:
+            continue
+        strangers += [name for name in history.names if not inventory.host(name).replace]
+    return tuple(strangers)
 
-    related = urls(kept).union(*(urls(one) for one, _ in found.others if urls(one) & urls(kept)))
-    return tuple(
-        name
-        for one, lacks in found.others
-        if lacks.is_loss and one.best.cluster_id != kept.best.cluster_id
-        if urls(one).isdisjoint(related)
-        and (one.best.processes or not (lacks.has_common_key or inventory.consent.allows(LossKind.UNRELATED_CLUSTER)))
-        for name in one.names
-        if not inventory.host(name).replace
-    )
+
+def _known_urls(history: History) -> set[str]:
+    """Return the URLs in a history's member lists and settings, except loopback URLs, which any two clusters can share."""
+    urls: set[str] = set()
+    for facts in history.hosts:
+        urls.update(facts.urls_of_members, facts.conf.peer_urls)
+        urls.update(url for _, url in facts.conf.initial_cluster)
+    return {url for url in urls if host_of(url) not in THIS_MACHINE}
 
 
 def _origin(history: History, histories: Sequence[History]) -> str:
-    origins = {
-        "bootstrapped": any(map(history.is_younger, histories)),
-        "copied": history.is_copy,
-        "forced": any(facts.forced or forced_changes(facts) for facts in history.hosts),
-        "restored": any(map(is_restored, history.hosts)),
-    }
-    return next((name for name, applies in origins.items() if applies), "-")
+    if any(map(history.is_younger, histories)):
+        return "bootstrapped"
+    if history.is_copy:
+        return "copied"
+    if any(facts.forced or forced_changes(facts) for facts in history.hosts):
+        return "forced"
+    if any(map(is_restored, history.hosts)):
+        return "restored"
+    return "-"
 
 
 def _describe_kubernetes(history: History) -> Iterator[str]:

@@ -73,7 +73,7 @@ class Candidate:
     @property
     def refusal(self) -> str:
         """Why this member must not be the survivor; empty if it may."""
-        own = next((m for m in self.members if m.id == self.node_id), None)
+        own = next((member for member in self.members if member.id == self.node_id), None)
         if self.fault:
             return self.fault
         if own is None:
@@ -131,39 +131,64 @@ class Choice:
 
 def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candidate]:
     """Return a candidate for every host with readable member data, best first."""
-    found = []
+    readable = []
     for facts in reached:
-        data, half_forced = facts.data, is_half_forced(facts)
-        if data is None or data.error or data.log is None or data.db is None:
-            continue
-        last = data.before_force if half_forced else data.last
-        if last is None:
-            continue
-        last = last[0], data.before_removal(last[1])
-        keepable = data.last_keepable_term, data.before_removal(data.last_keepable_index)
-        committed = data.before_removal(data.log.commit if half_forced else data.last_committed)
-        disputed = not half_forced and _may_lack_committed_entries(data, reached)
-        candidate = Candidate(
-            name=facts.name,
-            node_id=data.log.node_id,
-            cluster_id=data.log.cluster_id,
-            members=tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in data.members),
-            last=last,
-            commit=data.before_removal(data.log.commit),
-            consistent_index=data.db.consistent_index or 0,
-            revision=data.db.revision,
-            committed=committed,
-            committed_by_cluster=last_committed(facts, data) if disputed else committed,
-            last_keepable=last if half_forced else keepable,
-            keep_tail=keep_tail,
-            half_forced=half_forced,
-            has_stale_entries=data.log.stale,
-            tail=data.tail,
-            leader_lost=data.leader_lost,
-            is_marked=facts.own_marker is not None,
-        )
-        found.append(candidate)
-    return sorted(found, key=lambda c: c.rank, reverse=True)
+        candidate = _make_candidate(facts, reached, keep_tail=keep_tail)
+        if candidate is not None:
+            readable.append(candidate)
+    return sorted(readable, key=lambda candidate: candidate.rank, reverse=True)
+
+
+def _make_candidate(facts: HostFacts, reached: Sequence[HostFacts], *, keep_tail: bool) -> Candidate | None:
+    """Return a host's member as a candidate; None unless both its WAL and its database could be read."""
+    data = facts.data
+    if data is None or data.error or data.log is None or data.db is None:
+        return None
+    # The entries that an interrupted forced start has appended must not outrank a client's write on another member.
+    # Neither must a recovery's own deletions, which `before_removal` leaves out.
+    half_forced = is_half_forced(facts)
+    end = data.before_force if half_forced else data.last
+    if end is None:
+        return None  # It cannot be ranked without the term of its last entry.
+    term, index = end
+    last = (term, data.before_removal(index))
+    commit = data.before_removal(data.log.commit)
+
+    if half_forced:
+        # The forced start has cut off the tail. The database may have applied its removals, so only the WAL counts.
+        last_keepable = last
+        committed = commit
+        committed_by_cluster = commit
+    else:
+        last_keepable = (data.last_keepable_term, data.before_removal(data.last_keepable_index))
+        committed = data.before_removal(data.last_committed)
+        committed_by_cluster = committed
+        if _may_lack_committed_entries(data, reached):
+            # Entries that only a recovery has committed here must not outrank those that a later leader has committed.
+            committed_by_cluster = last_committed(facts, data)
+
+    return Candidate(
+        name=facts.name,
+        node_id=data.log.node_id,
+        cluster_id=data.log.cluster_id,
+        members=tuple(
+            Member(member.id, member.name, member.peer_urls, member.client_urls, member.is_learner)
+            for member in data.members
+        ),
+        last=last,
+        commit=commit,
+        consistent_index=data.db.consistent_index or 0,
+        revision=data.db.revision,
+        committed=committed,
+        committed_by_cluster=committed_by_cluster,
+        last_keepable=last_keepable,
+        keep_tail=keep_tail,
+        half_forced=half_forced,
+        has_stale_entries=data.log.stale,
+        tail=data.tail,
+        leader_lost=data.leader_lost,
+        is_marked=facts.own_marker is not None,
+    )
 
 
 def _may_lack_committed_entries(data: DataDir, reached: Sequence[HostFacts]) -> bool:
@@ -172,14 +197,23 @@ def _may_lack_committed_entries(data: DataDir, reached: Sequence[HostFacts]) -> 
     If none has, Raft's election rule guarantees that this WAL contains everything committed up to its end. The database
     alone cannot show that, because v2 writes do not advance its consistent index.
     """
-    read = [(f.data, f.data.log) for f in reached if f.data is not None and not f.data.error and f.data.log is not None]
-    terms = [wal.commit_term if other.last_committed == wal.commit else wal.last_term for other, wal in read]
-    return any(term is None or term > data.last_term for term in terms)
+    for facts in reached:
+        other = facts.data
+        if other is None or other.error or other.log is None:
+            continue  # A host that is no candidate must not change the order of the others.
+        term = other.log.commit_term
+        if other.last_committed != other.log.commit:
+            term = (
+                other.log.last_term
+            )  # Its database is ahead of the commit index, so any later entry may be committed.
+        if term is None or term > data.last_term:  # An unknown term may be a later one.
+            return True
+    return False
 
 
 def _best(among: Sequence[Candidate]) -> Candidate:
     """Return the candidate of the highest rank; on a tie, the first in the inventory."""
-    return max(among, key=lambda c: c.rank)
+    return max(among, key=lambda candidate: candidate.rank)
 
 
 def choose_survivor(
@@ -192,7 +226,8 @@ def choose_survivor(
     eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
     refusals = _describe_refusals(ranked)
     demanded = _find_demanded(inventory, ranked)
-    if problem := _check_forceable(ranked, eligible, demanded):
+    problem = _check_forceable(ranked, eligible, demanded)
+    if problem:
         return Choice(refusals, problems=(problem,))
 
     chosen = _pick_eligible(inventory.etcd.survivor, eligible, demanded)
@@ -296,9 +331,13 @@ def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
     A new leader has every committed entry. So if the WAL of `chosen` is committed to its end, a next entry of a later
     term is the first of that term.
     """
-    (term, index), (other_term, other_index) = chosen.last, other.last
-    is_next = other_term > term and other_index == index + 1
-    return is_next and chosen.committed_by_cluster == index and other.revision <= chosen.revision
+    term, index = chosen.last
+    other_term, other_index = other.last
+    if other_term <= term or other_index != index + 1:
+        return False
+    if chosen.committed_by_cluster != index:
+        return False  # The new term may have begun earlier, so the further entry may be a write.
+    return other.revision <= chosen.revision  # A higher revision shows a write, whatever the WALs suggest.
 
 
 def ask_for_salvage(code: str, summary: str, newest: Candidate) -> Problem:
@@ -315,13 +354,17 @@ def ask_for_salvage(code: str, summary: str, newest: Candidate) -> Problem:
 def _survivor_behind(
     inventory: Inventory, chosen: Candidate, eligible: Sequence[Candidate], ranked: Sequence[Candidate]
 ) -> Problem:
+    """Return the refusal of a survivor that lacks data. It lists the options, and recommends the flags that lose least."""
     is_named = inventory.etcd.survivor is not None
-    best_eligible, newest = _best(eligible), _best(ranked)
-    best_without_tail = _best([replace(c, keep_tail=False) for c in ranked])
-    anyway = recommended = flags_for(LossKind.NEWER_WAL, chosen.name)
+    best_eligible = _best(eligible)
+    newest = _best(ranked)
+    anyway = flags_for(LossKind.NEWER_WAL, chosen.name)
+    recommended = anyway
     options = []
+    # An unreadable tail need not cost the entries below it. This is offered only if that member would then be chosen.
+    best_without_tail = _best([replace(candidate, keep_tail=False) for candidate in ranked])
     if newest.refusal and best_without_tail.name == newest.name and not best_without_tail.refusal:
-        select = f", and {rerun_with(Decisions(survivor=newest.name))}" * is_named
+        select = f", and {rerun_with(Decisions(survivor=newest.name))}" if is_named else ""
         options.append(
             f"To make {newest.name} the survivor, set `keep_tail: false` under `etcd:` in the inventory{select}. "
             f"Its WAL entries above {newest.committed} are then lost."
@@ -331,12 +374,13 @@ def _survivor_behind(
         gain = "That avoids this loss." if complete else "It has the most data of the members that can be forced."
         recommended = Decisions(survivor=best_eligible.name, accept_loss=not complete)
         options.append(f"To use {best_eligible.name}, {rerun_with(recommended)}. {gain}")
+    # Only a salvage keeps data that cannot be forced. It is not offered if the further entries have changed no key.
     if newest.refusal and chosen.revision < newest.revision:
         salvage = flags_for(LossKind.SALVAGE_INSTEAD_OF_FORCE, newest.name)
         options.append(
             f"To keep the data of {newest.name} (revision {newest.revision}) by a salvage, {rerun_with(salvage)}."
         )
-        if best_eligible.revision < newest.revision:
+        if best_eligible.revision < newest.revision:  # At the same revision, a forced start is the milder action.
             recommended = salvage
     options.append(
         f"To use {chosen.name} anyway, {rerun_with(anyway)}. "
@@ -355,7 +399,8 @@ def _survivor_behind(
 
 def loss_if_forced(survivor: Candidate, lacks: str = "") -> Loss:
     """Return what is lost if this member is forced. `lacks` says what it lacks of other members' data."""
-    name, discarded = survivor.name, survivor.last[1] - survivor.last_kept
+    name = survivor.name
+    discarded = survivor.last[1] - survivor.last_kept
     if not discarded:
         known = f"Every acknowledged write in the WAL of {name} is kept."
     elif survivor.keep_tail:
@@ -376,23 +421,26 @@ def _describe_leader_loss(survivor: Candidate) -> str:
 
 def _describe_unkeepable(survivor: Candidate, ranked: Sequence[Candidate]) -> str:
     """Return what longer WALs contain that no forced start can keep; empty if there is nothing."""
-
-    def reason(c: Candidate) -> str:
-        if c.keep_tail:
-            return f"entry {c.last_kept + 1} removes {c.name} from the cluster"
-        return f"`keep_tail: false` discards its entries above {c.last_kept}"
-
-    return "\n".join(
-        f"The WAL of {c.name} continues to entry {c.last[1]} of term {c.last[0]}, but {reason(c)}.\n"
-        f"Those of its entries that {survivor.name} lacks are lost."
-        for c in ranked
-        if c.last > survivor.last and c.last_kept < c.last[1]
-    )
+    sentences = []
+    for other in ranked:
+        term, index = other.last
+        if other.last <= survivor.last:
+            continue
+        if other.last_kept >= index:
+            continue  # Forcing that member would keep its whole WAL, so `_describe_shortfall` covers it.
+        if other.keep_tail:
+            reason = f"entry {other.last_kept + 1} removes {other.name} from the cluster"
+        else:
+            reason = f"`keep_tail: false` discards its entries above {other.last_kept}"
+        sentences.append(f"The WAL of {other.name} continues to entry {index} of term {term}, but {reason}.")
+        sentences.append(f"Those of its entries that {survivor.name} lacks are lost.")
+    return lines(*sentences)
 
 
 def _describe_shortfall(chosen: Candidate, newest: Candidate) -> str:
     """Return how far one candidate is behind another. The revisions are those of the databases on disk."""
-    revisions, entries = max(0, newest.revision - chosen.revision), max(0, newest.extent[-1] - chosen.extent[-1])
+    revisions = max(0, newest.revision - chosen.revision)
+    entries = max(0, newest.extent[-1] - chosen.extent[-1])
     text = f"{chosen.name} lacks {revisions} revisions and {entries} WAL entries that {newest.name} has."
     if chosen.last[0] < newest.last[0]:
         text += f" Its WAL ends in term {chosen.last[0]}, the other in term {newest.last[0]}."
@@ -401,15 +449,15 @@ def _describe_shortfall(chosen: Candidate, newest: Candidate) -> str:
 
 def describe_uncommitted(survivor: Candidate) -> tuple[str, ...]:
     """Return what happens to the survivor's WAL entries above its commit index; empty if there are none."""
-    found = []
+    notes = []
     if survivor.committed > survivor.commit:
-        found.append(
+        notes.append(
             f"The database of {survivor.name} is at index {survivor.consistent_index}, ahead of its commit index "
             f"{survivor.commit}. The commit index will be raised, or joiners would lack those entries."
         )
     if survivor.tail is not None and survivor.tail.count:
         fate = "are kept" if survivor.keep_tail else "are discarded (`keep_tail: false`)"
-        found.append(f"The uncommitted WAL entries of {survivor.name} {fate}: {survivor.tail.description}.")
+        notes.append(f"The uncommitted WAL entries of {survivor.name} {fate}: {survivor.tail.description}.")
     if survivor.keep_tail and survivor.last_kept > survivor.commit:
-        found.append("Writes that timed out for their clients, or that the lost majority overwrote, may appear.")
-    return tuple(found)
+        notes.append("Writes that timed out for their clients, or that the lost majority overwrote, may appear.")
+    return tuple(notes)

@@ -31,6 +31,8 @@ NOT_COMPARED = "It is down while the members' data is in doubt, so its own canno
 
 @dataclass(frozen=True)
 class Disagreement:
+    """How the members of a running cluster differ, and which of them are replaced for it."""
+
     hosts: tuple[str, ...]
     evidence: tuple[str, ...]
     rejected: Mapping[str, str] = field(default_factory=dict)
@@ -57,6 +59,7 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
 
     ahead = _find_hosts_ahead(groups, kept, majority)
     rejected = _reject_other_versions(groups, kept, ahead, has_majority=majority is not None)
+    # A stopped member is presumed to have the kept data only if that is the majority's, and etcd has raised no alarm.
     if has_alarm or kept != majority:
         rejected |= _reject_stopped_members(reached)
     if ahead and not inventory.consent.allows(LossKind.DIVERGED_MEMBER):
@@ -124,29 +127,33 @@ def _reject_stopped_members(reached: Sequence[HostFacts]) -> dict[str, str]:
 
 def _groups(healthy: Sequence[HostFacts]) -> list[Agreement]:
     """Return the members that have the same data, the largest group first."""
-    found = {facts.agreement for facts in healthy if facts.agreement}
-    groups = [replace(one, hosts=tuple(f.name for f in healthy if f.agreement == one)) for one in found]
+    hosts_by_version: dict[Agreement, list[str]] = {}
+    for facts in healthy:
+        if facts.agreement:
+            hosts_by_version.setdefault(facts.agreement, []).append(facts.name)
+    groups = [replace(version, hosts=tuple(hosts)) for version, hosts in hosts_by_version.items()]
     return sorted(groups, key=lambda group: (-len(group.hosts), group.hosts))
 
 
 def _uncompared(inventory: Inventory, healthy: Sequence[HostFacts]) -> list[Agreement]:
     """Return a group for each member. Nothing vouches for any of them, unless the operator has chosen one."""
     names = frozenset(facts.name for facts in healthy)
+    # An interrupted replacement may have left only the member that was chosen then. That needs no new choice.
     is_resumed = len(names) == 1 and recorded_details(healthy, REPLACE)
-    is_chosen = is_resumed or inventory.consent.allows(LossKind.CORRUPT_ALARM, naming=names)
-    return [Agreement((f.name,), revision_of(f), names - {f.name}) for f in healthy] if is_chosen else []
+    if not is_resumed and not inventory.consent.allows(LossKind.CORRUPT_ALARM, naming=names):
+        return []
+    # Without a comparison, each member may have writes that any other lacks.
+    return [Agreement((facts.name,), revision_of(facts), ahead_of=names - {facts.name}) for facts in healthy]
 
 
 def _describe(groups: Sequence[Agreement]) -> list[str]:
     if len(groups) == 1:
         return ["No difference was found between the members that respond."]
-    return [
-        f"The members have {len(groups)} different versions of the data.",
-        *(
-            lines(f"Version {number} is on {', '.join(one.hosts)}, at revision {one.revision}.", *one.differences)
-            for number, one in enumerate(groups, 1)
-        ),
-    ]
+    evidence = [f"The members have {len(groups)} different versions of the data."]
+    for number, group in enumerate(groups, 1):
+        heading = f"Version {number} is on {', '.join(group.hosts)}, at revision {group.revision}."
+        evidence.append(lines(heading, *group.differences))
+    return evidence
 
 
 def _no_majority(groups: Sequence[Agreement]) -> Problem:
@@ -155,8 +162,14 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
     It has a command to paste only if exactly one version has all writes. Any other command would be a guess.
     """
     hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
-    choices = [Decisions(survivor=name, accept_loss=any(name in one.ahead_of for one in groups)) for name in hosts]
-    lossless = [choice for choice in choices if choice == Decisions(survivor=choice.survivor)]
+    choices = []
+    lossless = []
+    for name in hosts:
+        is_behind = any(name in group.ahead_of for group in groups)
+        choice = Decisions(survivor=name, accept_loss=is_behind)
+        choices.append(choice)
+        if not is_behind:
+            lossless.append(choice)
     return Problem(
         "members-differ",
         "",

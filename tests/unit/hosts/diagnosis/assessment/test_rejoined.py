@@ -75,3 +75,14 @@ def test_any_other_quorum_is_not_given_up(hosts):
 def test_node_that_has_created_its_directory_is_about_to_serve_only_while_etcd_runs(state, expected):
     facts = replace(emptied(2, state), machine=machine(2, has_wal=False, data_entries=("member",)))
     assert is_about_to_serve(kubeadm(facts), voters=3) is expected
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        pytest.param(emptied(2, STARTING), id="not a control plane"),
+        pytest.param(kubeadm(emptied(2, STARTING, marker=recovery_marker())), id="part of a recovery"),
+    ],
+)
+def test_no_other_emptied_host_is_awaited(facts):
+    assert not is_about_to_serve(facts, voters=3)
