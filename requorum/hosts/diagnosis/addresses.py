@@ -31,6 +31,8 @@ from requorum.hosts.facts.network.addresses import ADDRESS_SETTINGS, LISTEN_SETT
 
 @dataclass(frozen=True)
 class _Network:
+    """The addresses of a host's interfaces, and what some names resolve to on that host."""
+
     addresses: Collection[str]
     resolved: Mapping[str, Collection[str]]
 
@@ -39,20 +41,26 @@ class _Network:
 
     def has(self, host: str) -> bool:
         """Return whether an address or name is this host's own. A wildcard and a loopback address are."""
-        return host == "localhost" or any(one in self.addresses or is_anywhere(one) for one in self.addresses_of(host))
+        if host == "localhost":
+            return True
+        return any(address in self.addresses or is_anywhere(address) for address in self.addresses_of(host))
 
     def external(self, host: str) -> list[str]:
         """Return the host's addresses, other than loopback, that an address or name stands for."""
-        return [one for one in self.addresses_of(host) if one in self.addresses and not is_anywhere(one)]
+        return [
+            address for address in self.addresses_of(host) if address in self.addresses and not is_anywhere(address)
+        ]
 
 
 def is_anywhere(address: str) -> bool:
+    """Return whether every host has this address, as with a loopback address or a wildcard."""
     return ip_address(address).is_loopback or ip_address(address).is_unspecified
 
 
 def hosts_in(urls: Iterable[str]) -> list[str]:
     """Return the hosts of these URLs in their order, without those of Unix sockets."""
-    return list(dict.fromkeys(host for url in urls if url.startswith("http") and (host := host_of(url))))
+    hosts = [host_of(url) for url in urls if url.startswith("http")]
+    return list(dict.fromkeys(host for host in hosts if host))
 
 
 def missing_listen_addresses(facts: HostFacts) -> list[str]:
@@ -60,23 +68,26 @@ def missing_listen_addresses(facts: HostFacts) -> list[str]:
     if facts.conf.is_unpublished:  # They are addresses of its container.
         return []
     network = _Network(facts.machine.addresses, {})
-    hosts = hosts_in(url for setting in LISTEN_SETTINGS for url in split_urls(facts.conf.get(setting)))
+    hosts = _configured_hosts(facts.conf, LISTEN_SETTINGS)
     return [host for host in hosts if network.addresses and is_address(host) and not network.has(host)]
 
 
 def without_foreign_response(facts: HostFacts) -> HostFacts:
     """Discard what etcd's API reported if only another etcd is running, or if this host has lost the queried address."""
-    if facts.processes and all(is_other_etcd(facts, one) for one in facts.processes):
+    if facts.processes and all(is_other_etcd(facts, process) for process in facts.processes):
         return replace(facts, api=Api(None, None, linear=False, error="only another etcd is running"))
     queried = hosts_in(facts.conf.client_urls)
     if not queried or not set(queried) <= set(missing_listen_addresses(facts)):
         return facts
+    # The address may belong to another machine now, whose response would be taken for this member's.
     return replace(facts, api=Api(None, None, linear=False, error=f"this host does not have {', '.join(queried)}"))
 
 
 def _listed(facts: HostFacts) -> Collection[Member | DbMember]:
-    listed = facts.api.members if facts.api.is_healthy else facts.data or facts.api.members
-    return listed.members if listed else ()
+    """Return the member list of a host. Unless the member serves, the list on its disk is preferred."""
+    if facts.data and not facts.api.is_healthy:
+        return facts.data.members
+    return facts.api.members.members if facts.api.members else ()
 
 
 def _own_entry(facts: HostFacts) -> Member | DbMember | None:
@@ -85,13 +96,27 @@ def _own_entry(facts: HostFacts) -> Member | DbMember | None:
 
 def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
     """Return the host names that `with_move` depends on. There are none if nothing suggests a move."""
-    own, network = _own_entry(facts), _Network(facts.machine.addresses, {})
-    listed, advertised = set(hosts_in(own.peer_urls if own else ())), set(hosts_in(facts.conf.peer_urls))
-    is_foreign = not facts.api.is_healthy and any(is_address(one) and not network.has(one) for one in listed)
-    differs = own is not None and set(own.peer_urls) != set(facts.conf.peer_urls)
-    if not network.addresses or not (differs or is_foreign or missing_listen_addresses(facts)):
+    own = _own_entry(facts)
+    if not _may_have_moved(facts, own):
         return set()
+    listed = hosts_in(own.peer_urls if own else ())
+    advertised = hosts_in(facts.conf.peer_urls)
     return {name for name in (*listed, *advertised, address.lower()) if not is_address(name)}
+
+
+def _may_have_moved(facts: HostFacts, own: Member | DbMember | None) -> bool:
+    network = _Network(facts.machine.addresses, {})
+    if not network.addresses:
+        return False  # `with_move` finds no move without the host's addresses, whatever the names resolve to.
+    if missing_listen_addresses(facts):
+        return True
+    if own is None:
+        return False  # There is no listed URL to compare with.
+    if set(own.peer_urls) != set(facts.conf.peer_urls):
+        return True
+    if facts.api.is_healthy:
+        return False  # Its peers reach it, even if no interface has the listed address, as behind NAT.
+    return any(is_address(host) and not network.has(host) for host in hosts_in(own.peer_urls))
 
 
 def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[str]], *, stalled: bool) -> HostFacts:
@@ -100,37 +125,59 @@ def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[
     `facts` must have the settings as they are written, and `address` is the one in the inventory. `resolved` has what
     `names_to_resolve` resolve to on that host, and `stalled` is the result of `is_stalled`.
     """
-    conf, own, network = facts.conf, _own_entry(facts), _Network(facts.machine.addresses, resolved)
-    is_taken = any(set(member.peer_urls) & set(conf.peer_urls) for member in _listed(facts) if member != own)
-    if not network.addresses or (own and is_taken and own.name not in ("", conf.name)):  # another member's data
-        return replace(facts, move=None)
+    own = _own_entry(facts)
+    network = _Network(facts.machine.addresses, resolved)
+    unmoved = replace(facts, move=None)
+    if not network.addresses:
+        return unmoved  # The host's addresses could not be read, so every address would seem to be lost.
+    if own and _has_data_of_other_member(facts, own):
+        return unmoved  # Adopting the settings would point that member's entry at a copy of its data.
     move = _lost_address(facts, address.lower(), network, stalled=stalled) or _other_urls(facts, address, network)
     if move is None:
-        return replace(facts, move=None)
-    moved = replace(facts, conf=move.applied_to(conf))
-    kinds = kinds_to_renew(moved) if move.new else ()
-    if move.is_reachable and facts.api.is_healthy and "peer" in kinds:  # Its peers would reject it at the new URL.
-        return replace(facts, move=None)
+        return unmoved
+    moved = replace(facts, conf=move.applied_to(facts.conf))
+    outdated_certificates = kinds_to_renew(moved) if move.new else ()
+    if move.is_reachable and facts.api.is_healthy and "peer" in outdated_certificates:
+        return unmoved  # It works at the listed URL, and its peers would reject its certificate at the new one.
     listed = own.peer_urls if own else ()
-    return replace(moved, move=replace(move, listed=listed, certificates=() if facts.api.is_healthy else kinds))
+    to_renew = () if facts.api.is_healthy else outdated_certificates  # A healthy member's files are left alone.
+    return replace(moved, move=replace(move, listed=listed, certificates=to_renew))
+
+
+def _has_data_of_other_member(facts: HostFacts, own: Member | DbMember) -> bool:
+    """Return whether the settings are those of another listed member than `own`, whose data the host has."""
+    if own.name in ("", facts.conf.name):
+        return False  # Members that have only swapped their addresses keep their names.
+    return any(set(member.peer_urls) & set(facts.conf.peer_urls) for member in _listed(facts) if member != own)
 
 
 def _other_urls(facts: HostFacts, address: str, network: _Network) -> Move | None:
     """Return the move of a member whose host has lost no address, but whose settings differ from the member list."""
-    conf, own, advertised = facts.conf, _own_entry(facts), hosts_in(facts.conf.peer_urls)
+    conf = facts.conf
+    own = _own_entry(facts)
+    advertised = hosts_in(conf.peer_urls)
     if own is None or not own.peer_urls:  # Only Raft knows the member, as when the database is from another cluster.
         return None
-    if not advertised or set(own.peer_urls) == set(conf.peer_urls) or missing_listen_addresses(facts):
+    if not advertised or set(own.peer_urls) == set(conf.peer_urls):
         return None
-    here = {host for host in (*hosts_in(own.peer_urls), *advertised) if network.has(host) or host == address.lower()}
-    here = here - {*THIS_MACHINE, "0.0.0.0", "::"} | (set(hosts_in(own.peer_urls)) & set(advertised))
+    if missing_listen_addresses(facts):
+        return None  # etcd cannot even start with these settings.
 
-    def works(url: str) -> bool:
-        return host_of(url) in here and listens_at(conf, url, network.external(host_of(url)))
+    listed = hosts_in(own.peer_urls)
+    leading_here = {host for host in (*listed, *advertised) if network.has(host) or host == address.lower()}
+    # A peer that dials a loopback address or a wildcard reaches only itself.
+    leading_here -= {*THIS_MACHINE, "0.0.0.0", "::"}
+    # If only the scheme or the port has changed, the host in the URL is as good as it was.
+    leading_here |= set(listed) & set(advertised)
 
-    is_reachable = any(map(works, own.peer_urls))
-    if not here.issuperset(advertised) or (is_reachable and not all(map(works, conf.peer_urls))):
-        return None
+    def is_working(url: str) -> bool:
+        return host_of(url) in leading_here and listens_at(conf, url, network.external(host_of(url)))
+
+    is_reachable = any(map(is_working, own.peer_urls))
+    if not leading_here.issuperset(advertised):
+        return None  # The member list would send the peers to another machine.
+    if is_reachable and not all(map(is_working, conf.peer_urls)):
+        return None  # A listed URL that works would be replaced by one at which etcd does not listen.
     return Move((), advertised[0], conf, is_reachable=is_reachable)
 
 
@@ -263,6 +310,7 @@ def _has_several_networks(facts: HostFacts, change: _AddressChange, outdated: It
     lost_addresses = [host for host in outdated if is_address(host)]
     if len(lost_addresses) > 1:
         return True
+    # An address at which clients already knew the member is not new. It is that of a second network.
     return not change.edited and new in _find_listed_client_hosts(facts)
 
 
@@ -281,9 +329,14 @@ def is_stalled(reached: Collection[HostFacts]) -> bool:
 
     Only then does a missing leader suggest that they cannot find each other.
     """
-    running = [f.data for f in reached if f.data and not lacks_usable_data(f) and _has_run(f)]
+    if any(facts.api.is_healthy for facts in reached):
+        return False
+    running = [facts.data for facts in reached if facts.data and not lacks_usable_data(facts) and _has_run(facts)]
     voters = max((len(voters_of(data.members)) for data in running), default=0)
-    return len(running) >= quorum_of(voters) > 1 and not any(facts.api.is_healthy for facts in reached)
+    quorum = quorum_of(voters)
+    if quorum <= 1:
+        return False  # An only voter needs no peer, so no address explains why it has no leader.
+    return len(running) >= quorum
 
 
 def _has_run(facts: HostFacts) -> bool:
@@ -291,14 +344,19 @@ def _has_run(facts: HostFacts) -> bool:
     return bool(facts.processes) or (facts.baseline is not None and facts.baseline.starts)
 
 
-def _configured_hosts(conf: EtcdConfig) -> list[str]:
-    return hosts_in(url for setting in ADDRESS_SETTINGS for url in split_urls(conf.get(setting)))
+def _configured_hosts(conf: EtcdConfig, settings: Iterable[str] = ADDRESS_SETTINGS) -> list[str]:
+    urls: list[str] = []
+    for setting in settings:
+        urls += split_urls(conf.get(setting))
+    return hosts_in(urls)
 
 
 def _new_address(hosts: Iterable[str], network: _Network) -> str:
     """Return the one interface address that these addresses or names stand for; empty if there is none or several."""
-    found = {one for host in hosts for one in network.external(host)}
-    return found.pop() if len(found) == 1 else ""
+    addresses: set[str] = set()
+    for host in hosts:
+        addresses.update(network.external(host))
+    return addresses.pop() if len(addresses) == 1 else ""
 
 
 def _readdressed(value: str, old: Collection[str], new: str) -> str:
@@ -317,23 +375,35 @@ def _readdressed(value: str, old: Collection[str], new: str) -> str:
 
 def new_settings(facts: HostFacts, cluster: Iterable[HostFacts]) -> dict[str, str]:
     """Return the settings to write on a moved host: its own URLs, and the moved members' URLs in `initial-cluster`."""
-    moves = {one.conf.name: one.move for one in cluster if one.move is not None and one.move.new}
-    written = facts.conf.initial_cluster if facts.conf.get("initial-cluster") and facts.advisor.edits_settings else ()
-    pairs = tuple(
-        (name, _readdressed(url, moves[name].old, moves[name].new) if name in moves else url) for name, url in written
-    )
-    own = dict(facts.move.settings) if facts.move else {}
-    return own | ({"initial-cluster": ",".join(map("=".join, dict.fromkeys(pairs)))} if pairs != written else {})
+    settings = dict(facts.move.settings) if facts.move else {}
+    if not facts.conf.get("initial-cluster") or not facts.advisor.edits_settings:
+        return settings  # There is no such list, or it is the operator's to edit.
+    moves = {host.conf.name: host.move for host in cluster if host.move is not None and host.move.new}
+    entries = []
+    for name, url in facts.conf.initial_cluster:
+        move = moves.get(name)
+        new_url = _readdressed(url, move.old, move.new) if move else url
+        entries.append((name, new_url))
+    if tuple(entries) != facts.conf.initial_cluster:
+        # Two old URLs of a member can have become the same one.
+        settings["initial-cluster"] = ",".join(f"{name}={url}" for name, url in dict.fromkeys(entries))
+    return settings
 
 
 def readdressed_settings(facts: HostFacts, original: EtcdConfig) -> list[str]:
     """Return the settings whose only difference from `original` is an address of the host in place of a lost one."""
-    conf, network = facts.move.written if facts.move else facts.conf, _Network(facts.machine.addresses, {})
-    old = [host for host in _configured_hosts(original) if not network.has(host)]
-    return [
-        setting
-        for setting in ADDRESS_SETTINGS
-        if conf.get(setting) != original.get(setting)
-        for lost in [set(old) - set(hosts_in(split_urls(conf.get(setting))))]
-        if any(_readdressed(original.get(setting), lost, new) == conf.get(setting) for new in network.addresses)
-    ]
+    # After `with_move`, `facts.conf` has the new address even if the files do not.
+    written = facts.move.written if facts.move else facts.conf
+    network = _Network(facts.machine.addresses, {})
+    foreign = {host for host in _configured_hosts(original) if not network.has(host)}
+    settings = []
+    for setting in ADDRESS_SETTINGS:
+        before = original.get(setting)
+        now = written.get(setting)
+        if now == before:
+            continue
+        # A host that is still in the setting, such as a load balancer, was not replaced.
+        lost = foreign - set(hosts_in(split_urls(now)))
+        if any(_readdressed(before, lost, address) == now for address in network.addresses):
+            settings.append(setting)
+    return settings

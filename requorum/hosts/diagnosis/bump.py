@@ -14,11 +14,19 @@ from requorum.hosts.facts.marker import Marker, is_learner
 
 def can_bump_in_database(facts: HostFacts) -> bool:
     """Return whether a survivor can be bumped without new IDs. That needs a rehearsed version of etcd, and a sandbox."""
+    if check_sandbox(facts, "tries the bump"):
+        return False  # The edited database replaces the real one only after an etcd in the sandbox has served it.
+    if _may_need_login(facts) and "openssl" in facts.machine.missing:
+        return False  # Logging in to that etcd takes openssl.
+    return capabilities(facts.machine.etcd_version).bumps_in_database
+
+
+def _may_need_login(facts: HostFacts) -> bool:
+    """Return whether authentication is enabled, or an entry that the database has yet to apply may enable it."""
     data = facts.on_disk
-    may_need_login = data is not None and data.db is not None and (data.db.auth_enabled or data.may_switch_auth)
-    lacks_login = may_need_login and "openssl" in facts.machine.missing
-    has_sandbox = not check_sandbox(facts, "tries the bump") and not lacks_login
-    return has_sandbox and capabilities(facts.machine.etcd_version).bumps_in_database
+    if data is None or data.db is None:
+        return False
+    return data.db.auth_enabled or data.may_switch_auth
 
 
 def can_bump(facts: HostFacts) -> bool:
@@ -35,17 +43,22 @@ def find_interrupted_swap(reached: Sequence[HostFacts], bootstrapped: Collection
     survivor = next((facts for facts in reached if is_swapping(facts, is_discarded=facts.name in bootstrapped)), None)
     if survivor is None or survivor.marker is None:
         return None
-    recovery = survivor.marker.recovery
-    markers = [marker for f in reached for marker in (f.marker, f.forced_by, f.restored_by) if marker is not None]
-    is_serving = any(facts.api.is_healthy for facts in reached if facts.name not in bootstrapped)
-    has_continued = is_serving or any(marker.recovery > recovery for marker in markers)
-    return None if has_continued else survivor
+    for facts in reached:
+        if facts.api.is_healthy and facts.name not in bootstrapped:
+            return None  # Finishing the swap would start a second cluster beside this quorum.
+        for marker in (facts.marker, facts.forced_by, facts.restored_by):
+            if marker is not None and marker.recovery > survivor.marker.recovery:
+                return None  # A later recovery has replaced the one that began the swap.
+    return survivor
 
 
 def find_absent_quorum(members: Sequence[str], hosts: Sequence[str], reached: Collection[str]) -> list[str]:
     """Return the unreached hosts if they are enough for a quorum of the old members, given as in `Marker.members`."""
     away = [name for name in hosts if name not in reached]
-    voters = min(len(hosts), sum(not is_learner(line) for line in members) or len(hosts))
+    voters = sum(not is_learner(line) for line in members)
+    # Each host counts as a voter if the marker lists none, or lists more voters than there are hosts.
+    if voters == 0 or voters > len(hosts):
+        voters = len(hosts)
     return away if len(away) >= quorum_of(voters) else []
 
 

@@ -24,7 +24,8 @@ class Cause:
 
 def describe_state(facts: HostFacts) -> str:
     """Return the state of etcd, and how and when it last ended."""
-    if (end := facts.ending) is None:
+    end = facts.ending
+    if end is None:
         return facts.unit.state_sentence
     at = datetime.fromtimestamp(end.at, timezone.utc)
     often = f" It has ended like that {end.times} times in a row." if end.times > 1 else ""
@@ -33,7 +34,8 @@ def describe_state(facts: HostFacts) -> str:
 
 def describe_ending(facts: HostFacts) -> str:
     """Return how etcd ended, with its errors and their possible causes. Hosts that fail alike get the same text."""
-    if (end := facts.ending) is None:
+    end = facts.ending
+    if end is None:
         return ""
     how = f"The last time that it ran, {_describe_end(end)}{'. It logged:' if end.errors else '.'}"
     changed = f"This has changed since: {', '.join(end.changed)}." if end.changed else ""
@@ -57,7 +59,16 @@ def remedy_for(facts: HostFacts) -> str:
 
 def causes_of(facts: HostFacts) -> list[Cause]:
     """Return the limits and permissions that could explain the last end."""
-    return [*_find_limits(facts, facts.ending), *_find_denials(facts, facts.ending)] if facts.ending else []
+    end = facts.ending
+    if end is None:
+        return []
+    return [
+        *_check_memory(facts, end),
+        *_check_start_timeout(facts, end),
+        *_check_probe(facts, end),
+        *_check_open_files(facts, end),
+        *_find_denials(facts, end),
+    ]
 
 
 def definition_of(facts: HostFacts) -> str:
@@ -75,45 +86,84 @@ def _describe_end(end: Ending) -> str:
         return f"{stopped} after loading its data{limit}"
     if end.signal:
         how = f"was killed by {'signal ' if end.signal.isdecimal() else 'SIG'}{end.signal}"
+    elif end.status is None:
+        how = "failed"
     else:
-        how = "failed" if end.status is None else f"exited with status {end.status}"
-    is_telling = end.result not in ("", "success", "exit-code", "signal", "control")
-    return f"{subject} {how}" + f" ({end.result})" * is_telling
+        how = f"exited with status {end.status}"
+    if end.result in ("", "success", "exit-code", "signal", "control"):  # These results add nothing to the sentence.
+        return f"{subject} {how}"
+    return f"{subject} {how} ({end.result})"
 
 
-def _find_limits(facts: HostFacts, end: Ending) -> Iterator[Cause]:
-    place = definition_of(facts)
+def _check_memory(facts: HostFacts, end: Ending) -> Iterator[Cause]:
     limit = _mebibytes(end.memory_limit) or facts.unit.memory_limit
-    size = _mebibytes(facts.data.db.size if facts.data and facts.data.db else 0)
-    database = f", and its database has {size}" if size else ""
-    if end.result == "oom-kill" or (limit and end.signal == "KILL" and end.result not in ("timeout", "control")):
-        is_confirmed = end.result == "oom-kill"
-        summary = f"It {'ran' if is_confirmed else 'may have run'} out of memory. "
-        summary += f"Its memory limit is {limit}{database}." if limit else f"It has no limit of its own{database}."
-        remedy = f"Raise the memory limit in {place}." if limit else "Free memory on the host, or add some."
-        yield Cause("memory", summary, remedy, is_confirmed)
+    is_confirmed = end.result == "oom-kill"
+    # The kernel enforces a limit with SIGKILL. After a timeout or another command's failure, that signal shows nothing.
+    is_kill_unexplained = end.signal == "KILL" and end.result not in ("timeout", "control")
+    if is_confirmed:
+        summary = "It ran out of memory."
+    elif limit and is_kill_unexplained:
+        summary = "It may have run out of memory."
+    else:
+        return
+    if limit:
+        summary += f" Its memory limit is {limit}{_database_clause(facts)}."
+        remedy = f"Raise the memory limit in {definition_of(facts)}."
+    else:
+        summary += f" It has no limit of its own{_database_clause(facts)}."
+        remedy = "Free memory on the host, or add some."
+    yield Cause("memory", summary, remedy, is_confirmed)
+
+
+def _check_start_timeout(facts: HostFacts, end: Ending) -> Iterator[Cause]:
     if end.result == "timeout" and not end.has_loaded:  # Without a quorum, a member that has loaded times out too.
-        summary = f"Its start timeout is {end.start_timeout}{database}."
-        yield Cause("timeout", summary, f"Raise TimeoutStartSec in {place}.")
+        summary = f"Its start timeout is {end.start_timeout}{_database_clause(facts)}."
+        yield Cause("timeout", summary, f"Raise TimeoutStartSec in {definition_of(facts)}.")
+
+
+def _check_probe(facts: HostFacts, end: Ending) -> Iterator[Cause]:
+    """Yield the kubelet's probe if it may have killed etcd while that was loading its data."""
+    if end.errors or end.result:
+        return  # etcd or its supervisor has given another reason.
+    if end.has_loaded:
+        return  # More time to load would not have helped.
     # On SIGTERM, the first process of a container exits with 2 while etcd is loading.
-    could_be_killed = not (end.errors or end.has_loaded or end.result) and (end.signal or end.status in (0, 2))
+    could_be_killed = end.signal or end.status in (0, 2)
     probe, seconds = facts.unit.first_probe
     if could_be_killed and 0 < seconds <= end.seconds:
+        database = _database_clause(facts)
         summary = f"The kubelet may have killed it: its {probe} probe can do that after {seconds} s{database}."
-        yield Cause("probe", summary, f"Raise the failureThreshold of that probe in {place}.", is_confirmed=False)
-    if any(re.search(NO_FILES, error) for error in end.errors):
-        is_units = end.open_files and not facts.image
-        summary = f"It may open {end.open_files} files." if is_units else "It could not open any more files."
-        yield Cause("open-files", summary, f"Raise the limit on open files (LimitNOFILE or ulimit) in {place}.")
+        remedy = f"Raise the failureThreshold of that probe in {definition_of(facts)}."
+        yield Cause("probe", summary, remedy, is_confirmed=False)
+
+
+def _check_open_files(facts: HostFacts, end: Ending) -> Iterator[Cause]:
+    if not any(re.search(NO_FILES, error) for error in end.errors):
+        return
+    if end.open_files and not facts.image:  # The number is the unit's limit, which a container does not inherit.
+        summary = f"It may open {end.open_files} files."
+    else:
+        summary = "It could not open any more files."
+    remedy = f"Raise the limit on open files (LimitNOFILE or ulimit) in {definition_of(facts)}."
+    yield Cause("open-files", summary, remedy)
+
+
+def _database_clause(facts: HostFacts) -> str:
+    """Return a clause with the size of the database, by which the operator can judge a limit; empty if it is unknown."""
+    if facts.data and facts.data.db and facts.data.db.size:
+        return f", and its database has {_mebibytes(facts.data.db.size)}"
+    return ""
 
 
 def _find_denials(facts: HostFacts, end: Ending) -> Iterator[Cause]:
     if end.denied:
         user = facts.advisor.owner(facts)
-        summary = f"{f'The user {user}' if user else 'It'} was denied access to {' and '.join(end.denied[::-1])}."
+        subject = f"The user {user}" if user else "It"
+        summary = f"{subject} was denied access to {' and '.join(reversed(end.denied))}."
         yield Cause("access", summary, "Give etcd's user access with chown or chmod. If it has access, check SELinux.")
-    is_data_affected = not {facts.conf.data_dir, facts.conf.wal_dir}.isdisjoint(facts.machine.unwritable)
-    for mount in facts.machine.read_only if is_data_affected else ():
+    if {facts.conf.data_dir, facts.conf.wal_dir}.isdisjoint(facts.machine.unwritable):
+        return  # A read-only file system explains nothing while etcd can write its data.
+    for mount in facts.machine.read_only:
         yield Cause("read-only", f"The file system at {mount} is read-only.", read_only_advice([mount]))
 
 

@@ -34,15 +34,25 @@ def host_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
             names |= {facts.machine.hostname, *map(host_of, (*facts.conf.client_urls, *facts.conf.peer_urls))}
         known |= {name.lower(): host.name for name in names if name}
     known = {**_unreachable_addresses(inventory, survey), **known}
-    moves = (facts.move for facts in reached_hosts(survey) if facts.move)
-    former = {address: "" for move in moves for address in move.former}
+    former: dict[str, str] = {}
+    for facts in reached_hosts(survey):
+        if facts.move:
+            former |= dict.fromkeys(facts.move.former, "")
+    # Later entries win, because an address that one member has left may be another's by now.
     return {**_hosts_by_member_name(survey, known), **former, **known}
 
 
 def _peers(facts: HostFacts) -> list[tuple[str, str]]:
-    listed: list[Member | DbMember] = [*facts.api.members.members] if facts.api.members else []
-    listed += facts.data.members if facts.data else ()
-    return [*facts.conf.initial_cluster, *((one.name, url) for one in listed for url in one.peer_urls)]
+    """Return the name and peer URL of each member that a host knows from its settings, its API or its disk."""
+    listed: list[Member | DbMember] = []
+    if facts.api.members:
+        listed += facts.api.members.members
+    if facts.data:
+        listed += facts.data.members
+    peers = list(facts.conf.initial_cluster)
+    for member in listed:
+        peers += [(member.name, url) for url in member.peer_urls]
+    return peers
 
 
 def _unreachable_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
@@ -51,13 +61,14 @@ def _unreachable_addresses(inventory: Inventory, survey: Survey) -> HostAddresse
     An inventory need not give addresses, while installers write only addresses into peer URLs. An address that would belong
     to two hosts is left out.
     """
-    reached = reached_hosts(survey)
-    pairs = {
-        (host_of(url), match_host_name(name, inventory.host_names)) for facts in reached for name, url in _peers(facts)
-    }
-    pairs = {(address, host) for address, host in pairs if address and isinstance(survey.get(host), UnreachableHost)}
-    counts = Counter(address for address, _ in pairs)
-    return {address: host for address, host in pairs if counts[address] == 1}
+    hosts_by_address: dict[str, set[str]] = {}
+    for facts in reached_hosts(survey):
+        for name, url in _peers(facts):
+            address = host_of(url)
+            host = match_host_name(name, inventory.host_names)
+            if address and isinstance(survey.get(host), UnreachableHost):
+                hosts_by_address.setdefault(address, set()).add(host)
+    return {address: hosts.pop() for address, hosts in hosts_by_address.items() if len(hosts) == 1}
 
 
 def _hosts_by_member_name(survey: Survey, known: HostAddresses) -> HostAddresses:
@@ -68,14 +79,17 @@ def _hosts_by_member_name(survey: Survey, known: HostAddresses) -> HostAddresses
     """
     reached = reached_hosts(survey)
     pairs = {(facts.conf.name.lower(), facts.name) for facts in reached}
-    own = {name for name, _ in pairs}
+    names_of_reached = {name for name, _ in pairs}
     for facts in reached:
-        peers = {(name.lower(), known.get(host_of(url), "")) for name, url in _peers(facts) if name}
-        pairs |= {
-            (name, host) for name, host in peers if isinstance(survey.get(host), UnreachableHost) and name not in own
-        }
-    names, hosts = Counter(name for name, _ in pairs), Counter(host for _, host in pairs)
-    return {name: host for name, host in pairs if names[name] == hosts[host] == 1}
+        for name, url in _peers(facts):
+            if not name:
+                continue  # A member that has never started has no name.
+            host = known.get(host_of(url), "")
+            if isinstance(survey.get(host), UnreachableHost) and name.lower() not in names_of_reached:
+                pairs.add((name.lower(), host))
+    hosts_per_name = Counter(name for name, _ in pairs)
+    names_per_host = Counter(host for _, host in pairs)
+    return {name: host for name, host in pairs if hosts_per_name[name] == 1 and names_per_host[host] == 1}
 
 
 def host_of_url(url: str, on: str, known: HostAddresses) -> str:
@@ -89,8 +103,13 @@ def host_of_url(url: str, on: str, known: HostAddresses) -> str:
 
 def hosts_of(members: Iterable[Member], known: HostAddresses) -> frozenset[str]:
     """Return the hosts of these members, leaving out those that are unknown."""
-    urls = (url for member in members for url in (*member.peer_urls, *member.client_urls))
-    return frozenset(filter(None, (known.get(host_of(url), "") for url in urls)))
+    hosts = set()
+    for member in members:
+        for url in (*member.peer_urls, *member.client_urls):
+            host = known.get(host_of(url))
+            if host:
+                hosts.add(host)
+    return frozenset(hosts)
 
 
 def advertised_urls(reached: Iterable[HostFacts]) -> dict[str, str]:
@@ -125,7 +144,9 @@ def names_used_by_clients(known: HostAddresses, all_hosts: Iterable[AnyFacts]) -
     names: dict[str, set[str]] = {}
     for facts in all_hosts:
         for client in facts.clients.values():
-            for url in (client.original or client.config).urls if client.needs_names_in_certificate else ():
+            if not client.needs_names_in_certificate:
+                continue
+            for url in (client.original or client.config).urls:
                 names.setdefault(host_of_url(url, facts.name, known), set()).add(host_of(url))
     return {host: frozenset(used - {*THIS_MACHINE}) for host, used in names.items() if host}
 
@@ -139,6 +160,7 @@ def uses_own_member(name: str, client: ClientState, known: HostAddresses) -> boo
 def follows_members(name: str, client: ClientState, known: HostAddresses) -> bool:
     """Return whether a client on host `name` has to list the members, rather than its own member or a proxy."""
     urls = (client.original or client.config).urls
+    # A single endpoint that is no etcd host is taken for a proxy or a load balancer, which a recovery must not bypass.
     uses_proxy = client.may_have_one_endpoint and len(urls) == 1 and list(urls) == unknown_urls(name, client, known)
     return not uses_proxy and not uses_own_member(name, client, known)
 
@@ -164,11 +186,15 @@ def check_endpoints_known(name: str, client: ClientState, known: HostAddresses) 
 
 def disagreements(name: str, client: ClientState, wanted: frozenset[str], known: HostAddresses) -> list[Problem]:
     """Return how each endpoint list of a client on host `name` differs from `wanted`, the members' hosts."""
+    if not follows_members(name, client, known):
+        return []
     summaries = []
-    for one in client.config.lists if follows_members(name, client, known) else ():
-        listed = {host_of_url(url, name, known) or url for url in one.urls}
-        summaries += [f"{one.field} lists {other}, which is not a member." for other in sorted(listed - wanted)]
-        summaries += [f"{one.field} does not list the member on {other}." for other in sorted(wanted - listed)]
+    for endpoints in client.config.lists:
+        listed = {host_of_url(url, name, known) or url for url in endpoints.urls}
+        for host in sorted(listed - wanted):
+            summaries.append(f"{endpoints.field} lists {host}, which is not a member.")
+        for host in sorted(wanted - listed):
+            summaries.append(f"{endpoints.field} does not list the member on {host}.")
     return [Problem("client-endpoints-differ", name, summary, _edit_advice(client)) for summary in summaries]
 
 
@@ -178,17 +204,14 @@ def unserved_urls(name: str, client: ClientState, reached: Iterable[HostFacts], 
     A recovery neither edits them nor stops for them, because something on that host may forward the port.
     """
     configs = {facts.name: facts.conf for facts in reached if facts.conf.client_urls}
-    return [
-        Problem(
-            "client-endpoint-not-served",
-            name,
-            f"{one.field} lists {url}, but that member serves at {', '.join(conf.client_urls)}.",
-            _edit_advice(client),
-        )
-        for one in client.config.lists
-        for url in one.urls
-        if (conf := configs.get(host_of_url(url, name, known))) and not conf.serves(url)
-    ]
+    problems = []
+    for endpoints in client.config.lists:
+        for url in endpoints.urls:
+            conf = configs.get(host_of_url(url, name, known))
+            if conf and not conf.serves(url):
+                summary = f"{endpoints.field} lists {url}, but that member serves at {', '.join(conf.client_urls)}."
+                problems.append(Problem("client-endpoint-not-served", name, summary, _edit_advice(client)))
+    return problems
 
 
 def _edit_advice(client: ClientState) -> str:
@@ -208,14 +231,17 @@ def pending_on_clients(
     """Describe what is pending for the clients on these hosts, which should list the hosts `wanted`."""
     pending: list[str] = []
     for facts in reached:
-        for client in (one for one in facts.clients.values() if one.in_use):
+        for client in facts.clients.values():
+            if not client.in_use:
+                continue
             if facts.name not in wanted and uses_own_member(facts.name, client, known):
-                continue  # it stays stopped until its host is a member
+                continue  # It stays stopped until its host is a member.
             pending += [problem.headline for problem in disagreements(facts.name, client, wanted, known)]
-            pending += [
-                f"{facts.name}: A restart of {client.describe_process(process)} is pending."
-                for process in client.pending_restarts
-            ]
-            saved = (*client.saved_files, *([client.original_path] if whole and client.original else []))
+            for process in client.pending_restarts:
+                pending.append(f"{facts.name}: A restart of {client.describe_process(process)} is pending.")
+            saved = list(client.saved_files)
+            # While a host is missing, the original is kept on purpose, because only it has that host's endpoint.
+            if whole and client.original:
+                saved.append(client.original_path)
             pending += [f"{facts.name}: A recovery saved {path} and has not removed it yet." for path in saved]
     return pending

@@ -36,11 +36,7 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
         summary = f"The host is declared lost, and is not fenced. It {NO_MEMBER}: {facts.reason.rstrip('.')}."
         remedy = f"{facts.advice}\nThen run `{invocation.command('recovery')}` to make it a member again."
         return [Problem("check-host-lost", facts.name, summary, remedy)]
-    failure = "The login fails" if facts.alive else "The host is unreachable over SSH"
-    if facts.accepts_login:
-        failure = "Requorum cannot run commands on the host"
-    failure = "This machine cannot be inspected" if facts.is_local else failure
-    summary = f"{failure}: {facts.reason.rstrip('.')}."
+    summary = f"{_describe_failure(facts)}: {facts.reason.rstrip('.')}."
     if not lost:
         remedy = facts.advice
         if not facts.alive:
@@ -56,6 +52,16 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
         summary += f" It {facts.responder}, but could not be surveyed."
         remedy = f"{facts.advice}\n{remedy}"
     return [Problem("check-host-lost", facts.name, summary, remedy)]
+
+
+def _describe_failure(facts: UnreachableHost) -> str:
+    if facts.is_local:
+        return "This machine cannot be inspected"
+    if facts.accepts_login:
+        return "Requorum cannot run commands on the host"
+    if facts.alive:
+        return "The login fails"
+    return "The host is unreachable over SSH"
 
 
 def check_not_declared_lost(facts: AnyFacts | UnreachableHost, members: Sequence[str], *, lost: bool) -> list[Problem]:
@@ -95,7 +101,8 @@ def inventory_cleanup_notes(inventory: Inventory, members: Collection[str]) -> l
 
 def check_no_leftovers(facts: HostFacts) -> list[Problem]:
     """Return what an earlier recovery, by Requorum or by hand, has left on a host."""
-    unit, summaries = facts.unit, []
+    unit = facts.unit
+    summaries = []
     if unit.fenced:
         summaries.append(f"etcd is fenced by {unit.runtime.fence}.")
     if facts.forced:
@@ -119,16 +126,12 @@ def check_no_leftovers(facts: HostFacts) -> list[Problem]:
 
 def check_no_pending_restarts(facts: AnyFacts) -> list[Problem]:
     """Return the restarts of clients that a recovery has left pending on a host."""
-    return [
-        Problem(
-            "client-restart-pending",
-            facts.name,
-            f"A restart of {client.describe_process(process)} is pending ({client.restart_files[process]}).",
-            _finish_recovery(),
-        )
-        for client in facts.clients.values()
-        for process in client.pending_restarts
-    ]
+    problems = []
+    for client in facts.clients.values():
+        for process in client.pending_restarts:
+            summary = f"A restart of {client.describe_process(process)} is pending ({client.restart_files[process]})."
+            problems.append(Problem("client-restart-pending", facts.name, summary, _finish_recovery()))
+    return problems
 
 
 def check_starts_at_boot(facts: HostFacts) -> list[Problem]:
@@ -146,7 +149,9 @@ def boot_state_note(facts: HostFacts) -> str:
 
     A unit that is `static`, `linked` or `enabled-runtime` may be started by another unit, a timer or a cluster manager.
     """
-    state, unit = facts.unit.file_state, facts.unit.runtime.short
+    state = facts.unit.file_state
+    unit = facts.unit.runtime.short
+    # Where Requorum changes only data, etcd may have no unit about which systemd could be asked.
     was_not_asked = not state and not facts.advisor.edits_settings
     if was_not_asked or state in _CLEAR_BOOT_STATES or facts.advisor.is_enabled_by_generator(facts):
         return facts.advisor.boot_note(facts)
@@ -157,11 +162,14 @@ def boot_state_note(facts: HostFacts) -> str:
 
 
 def member_lists(reached: Sequence[HostFacts]) -> dict[str, str]:
-    return {
-        facts.name: f"cluster {listed.cluster_id:x}: {', '.join(sorted(f'{m.hex_id} {m.name}' for m in listed.members))}"
-        for facts in reached
-        if (listed := facts.api.members) is not None
-    }
+    """Return the cluster ID and the members that each responding host reports, as a text that can be compared."""
+    lists = {}
+    for facts in reached:
+        listed = facts.api.members
+        if listed is not None:
+            members = sorted(f"{member.hex_id} {member.name}" for member in listed.members)
+            lists[facts.name] = f"cluster {listed.cluster_id:x}: {', '.join(members)}"
+    return lists
 
 
 def check_same_member_list(reached: Sequence[HostFacts]) -> list[Problem]:
@@ -186,17 +194,17 @@ def check_no_extra_initial_members(facts: HostFacts, listed: Collection[Member],
 
 
 def _extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[Problem]:
-    members, urls = hosts_of(listed, known), {url for member in listed for url in member.peer_urls}
-    return [
-        Problem(
-            "initial-cluster-extra",
-            facts.name,
-            f"{facts.conf.locate('initial-cluster')} lists {name} ({url}), which is not a member.",
-            "Remove that entry. etcd does not need a restart." if facts.advisor.edits_settings else "",
-        )
-        for name, url in facts.conf.initial_cluster
-        if url not in urls and host_of_url(url, facts.name, known) not in members
-    ]
+    member_hosts = hosts_of(listed, known)
+    problems = []
+    for name, url in facts.conf.initial_cluster:
+        if any(url in member.peer_urls for member in listed):
+            continue
+        if host_of_url(url, facts.name, known) in member_hosts:
+            continue  # It is another spelling of a member's URL.
+        summary = f"{facts.conf.locate('initial-cluster')} lists {name} ({url}), which is not a member."
+        remedy = "Remove that entry. etcd does not need a restart." if facts.advisor.edits_settings else ""
+        problems.append(Problem("initial-cluster-extra", facts.name, summary, remedy))
+    return problems
 
 
 def check_no_missing_initial_members(
@@ -207,24 +215,30 @@ def check_no_missing_initial_members(
     This deserves a note, not a failure: installers do not update existing members when they add new ones.
     So do the extra entries in settings that Requorum cannot edit, which are included.
     """
-    extra = [] if facts.advisor.edits_settings else _extra_initial_members(facts, listed, known)
-    initial = facts.conf.initial_cluster
-    urls, hosts = {url for _, url in initial}, {host_of_url(url, facts.name, known) for _, url in initial}
-    return extra + [
-        Problem(
-            "initial-cluster-incomplete",
-            facts.name,
+    urls = {url for _, url in facts.conf.initial_cluster}
+    if not urls:
+        return []
+    hosts = {host_of_url(url, facts.name, known) for url in urls}
+    problems = [] if facts.advisor.edits_settings else _extra_initial_members(facts, listed, known)
+    for member in listed:
+        if urls & set(member.peer_urls):
+            continue
+        if hosts & hosts_of([member], known):
+            continue  # The setting has another spelling of its URL.
+        summary = (
             f"{facts.conf.locate('initial-cluster')} does not list the member {member.name or member.hex_id} "
-            f"({', '.join(member.peer_urls)}), which may have joined later. This is harmless while this host has its data.",
+            f"({', '.join(member.peer_urls)}), which may have joined later. This is harmless while this host has its data."
         )
-        for member in listed
-        if initial and not urls & set(member.peer_urls) and not hosts_of([member], known) & hosts
-    ]
+        problems.append(Problem("initial-cluster-incomplete", facts.name, summary))
+    return problems
 
 
 def check_compatible(facts: HostFacts, others: Sequence[HostFacts]) -> list[Problem]:
     """Return what would prevent a host from joining the others: its version, name, machine ID or clock."""
-    problems = [problem for other in others if other is not facts for problem in check_joinable(facts, other, ())]
+    problems: list[Problem] = []
+    for other in others:
+        if other is not facts:
+            problems += check_joinable(facts, other, ())
     return list(dict.fromkeys(problems))
 
 
@@ -239,7 +253,9 @@ def upgrade_notes(diagnosis: HostDiagnosis, hosts: Iterable[HostFacts]) -> list[
     """Return a warning if members have joined as learners, and a host's etcd does not store their promotion."""
     hosts = list(hosts)
     adds_members = bool(set(diagnosis.joiners) & set(diagnosis.others))
-    if diagnosis.verdict is Verdict.RESTORE or not (adds_members or any(map(_has_earlier_join, hosts))):
+    if diagnosis.verdict is Verdict.RESTORE:
+        return []  # Restored members start as voters, so none is promoted.
+    if not adds_members and not any(map(_has_earlier_join, hosts)):
         return []
     versions = {facts.machine.etcd_version: capabilities(facts.machine.etcd_version) for facts in hosts}
     affected = [version for version, can in versions.items() if can.has_learners and not can.stores_promotions]
@@ -258,6 +274,8 @@ def _has_earlier_join(facts: HostFacts) -> bool:
         return False
     if any(member.is_learner for member in listed.members):
         return True
-    if facts.marker is None or facts.marker.restore or not facts.marker.members:
-        return False
+    if facts.marker is None or not facts.marker.members:
+        return False  # There is no earlier member list to compare with.
+    if facts.marker.restore:
+        return False  # A restore gives every member a new ID without a join.
     return any(member.id not in facts.marker.member_ids for member in listed.members)

@@ -27,8 +27,12 @@ def stays_stopped(facts: HostFacts) -> bool:
 
 def is_fenceable(facts: HostFacts) -> bool:
     """Return whether a fence would stop etcd on a host, without losing files that only its process has."""
-    is_outside = facts.unit.load == "not-found" or facts.advisor.stray_processes(facts)
-    return not (is_outside or facts.unit.runtime.manifest_missing or process_with_detached_files(facts))
+    if facts.unit.load == "not-found" or facts.advisor.stray_processes(facts):
+        return False  # A fence acts on the service, and would leave an etcd outside it running.
+    if facts.unit.runtime.manifest_missing:
+        return False  # A static pod is fenced by moving its manifest aside, and there is none.
+    # Deleted files are gone for good once the process that has them open stops.
+    return not process_with_detached_files(facts)
 
 
 def fence_advice(facts: HostFacts, when: str, line: str) -> str:

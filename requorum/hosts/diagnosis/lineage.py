@@ -32,6 +32,7 @@ from requorum.run.unknown import UnreachableHost
 
 
 def own_id(facts: HostFacts) -> int | None:
+    """Return the ID of a host's member, as it reports it or as its WAL has it; None if it is unknown."""
     if facts.api.status is not None:
         return facts.api.status.member_id
     return facts.data.node_id if facts.data is not None else None
@@ -43,49 +44,80 @@ def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey, dis
     The member ID in a host's data or API takes precedence, because the URLs in its settings may be wrong. That of a
     `discarded` host is from another history, and shows nothing.
     """
-    kept = [facts for facts in reached_hosts(survey) if facts.name not in discarded]
-    for reached in kept:
-        if member.id == own_id(reached):
-            return reached.name
-    with_member = {facts.name for facts in kept if own_id(facts) is not None and not is_freshly_bootstrapped(facts)}
+    with_member = set()
+    for facts in reached_hosts(survey):
+        if facts.name in discarded:
+            continue
+        member_id = own_id(facts)
+        if member_id == member.id:
+            return facts.name
+        if member_id is not None and not is_freshly_bootstrapped(facts):
+            with_member.add(facts.name)
+    return _find_host_by_address(member, inventory, survey, with_member) or _find_moved_host(
+        member, survey, with_member
+    )
+
+
+def _find_host_by_address(
+    member: Member | DbMember, inventory: Inventory, survey: Survey, with_member: Collection[str]
+) -> str:
+    """Return the host to which a member's URLs lead. The hosts in `with_member` have the data of other members."""
     by_name = match_host_name(member.name, inventory.host_names)
     peers = {urlsplit(url).hostname for url in member.peer_urls}
     for host in inventory.etcd.hosts:
         facts = survey[host.name]
-        if isinstance(facts, HostFacts):
-            # A reprovisioned host may spell its URL differently, for example by name instead of by address.
-            is_emptied = host.name not in with_member
-            if (is_emptied and peers & {host.address, host.name}) or set(facts.conf.peer_urls) & set(member.peer_urls):
+        if not isinstance(facts, HostFacts):
+            # The settings of an unreachable host are unknown, so its names and its address have to do.
+            if by_name == host.name or peers & names_of_host(host.name, inventory, survey):
                 return host.name
-        elif by_name == host.name or peers & names_of_host(host.name, inventory, survey):
+            continue
+        if set(facts.conf.peer_urls) & set(member.peer_urls):
             return host.name
-    # An emptied host that has moved, or whose settings a recovery has moved, no longer advertises the member's URL.
-    for reached in reached_hosts(survey):
-        if reached.name not in with_member and reached.conf.name == member.name:
-            old = reached.move.old if reached.move else ()
-            if peers & set(old) or (not old and reached.marker and reached.marker.forces):
-                return reached.name
+        # A reprovisioned host may spell its URL differently, for example by name instead of by address.
+        if host.name not in with_member and peers & {host.address, host.name}:
+            return host.name
+    return ""
+
+
+def _find_moved_host(member: Member | DbMember, survey: Survey, with_member: Collection[str]) -> str:
+    """Return the emptied host that has a member's name, but has moved and no longer advertises the member's URL."""
+    peers = {urlsplit(url).hostname for url in member.peer_urls}
+    for facts in reached_hosts(survey):
+        if facts.name in with_member or facts.conf.name != member.name:
+            continue
+        if facts.move and facts.move.old:
+            if peers & set(facts.move.old):
+                return facts.name
+        elif facts.marker and facts.marker.forces:
+            return facts.name  # The recovery may already have edited its settings, which then show no old address.
     return ""
 
 
 def check_advertised_address(survivor: HostFacts, inventory: Inventory) -> list[Problem]:
     """Check that the survivor does not advertise another host's address while the member list has the right one.
 
-    A recovery writes the advertised URL into the member list, and no joiner would then find the survivor. Host names
-    cannot be resolved here. So if the list has a name, any address on which etcd listens is accepted, whatever address
-    SSH uses: a cluster can be set up that way.
+    A recovery writes the advertised URL into the member list, and no joiner would then find the survivor.
     """
-    conf, host = survivor.conf, inventory.host(survivor.name)
+    host = inventory.host(survivor.name)
     listed = survivor.api.members or survivor.data
-    own = next((m for m in listed.members if m.id == own_id(survivor)), None) if listed else None
-    if own is None or survivor.move:
+    if listed is None:
         return []
-    known, advertised = ({urlsplit(url).hostname or "" for url in source.peer_urls} for source in (own, conf))
-    if not known & {host.name, host.address} or host.address in advertised or not all(map(is_address, advertised)):
+    own = next((member for member in listed.members if member.id == own_id(survivor)), None)
+    if own is None:
         return []
-    listening = {urlsplit(url).hostname for url in conf.get("listen-peer-urls").split(",")}
-    if advertised <= listening and not any(map(is_address, known)):
+    if survivor.move:
+        return []  # The member has moved, so it is the list that is outdated.
+    in_list = {urlsplit(url).hostname or "" for url in own.peer_urls}
+    advertised = {urlsplit(url).hostname or "" for url in survivor.conf.peer_urls}
+    if in_list.isdisjoint({host.name, host.address}):
+        return []  # Nothing shows that the list has the right address.
+    if host.address in advertised:
         return []
+    if not all(map(is_address, advertised)):
+        return []  # A name cannot be resolved here, and may well lead to this host.
+    listening = {urlsplit(url).hostname for url in survivor.conf.get("listen-peer-urls").split(",")}
+    if advertised <= listening and not any(map(is_address, in_list)):
+        return []  # The listed name may stand for the address on which etcd listens, whatever address SSH uses.
     problem = advertised_url_problem(survivor, own)
     return [replace(problem, remedy=f"{problem.remedy} There is no need to restart etcd.")]
 
@@ -98,7 +130,9 @@ def last_committed(facts: HostFacts, data: DataDir) -> int:
 
     Entries that a recovery committed in this WAL alone, to prepare a forced start, do not count.
     """
-    return (data.consistent_index or 0) if facts.machine.saved_segment else data.last_committed
+    if facts.machine.saved_segment:  # A recovery saves the original segment before it raises the commit index.
+        return data.consistent_index or 0
+    return data.last_committed
 
 
 def is_half_forced(facts: HostFacts) -> bool:
@@ -132,9 +166,9 @@ def removals(facts: HostFacts) -> frozenset[int]:
     if data is None or data.log is None or is_half_forced(facts):
         return frozenset()
     end = last_committed(facts, data)
-    removed = {c.node_id for c in data.log.conf_changes if c.kind == "remove" and c.index <= end}
+    removed = {change.node_id for change in data.log.conf_changes if change.kind == "remove" and change.index <= end}
     removed |= set(data.db.removed if data.db is not None else ())
-    return frozenset(removed - {m.id for m in data.members})
+    return frozenset(removed - {member.id for member in data.members})
 
 
 def dropped_by_force(data: DataDir | None) -> frozenset[int]:
@@ -147,23 +181,29 @@ def dropped_by_force(data: DataDir | None) -> frozenset[int]:
     if data is None or data.log is None or data.db is None:
         return frozenset()
     in_wal = {change.node_id for change in data.log.conf_changes if change.kind == "remove"}
-    known = in_wal & {member.id for member in data.db.members} | set(data.db.removed)
-    return frozenset(known - {data.node_id})
+    in_database = {member.id for member in data.db.members}
+    dropped = (in_wal & in_database) | set(data.db.removed)
+    return frozenset(dropped - {data.node_id})
 
 
 def can_follow(facts: HostFacts, member: Member, listed: MemberList, *, written: bool) -> bool:
     """Return whether a member, started with its present data, would follow the quorum that lists it.
 
-    `written` says whether the quorum contains any data. A copy from when the member was the only voter does not
-    qualify: it knows of no other voter and would serve alone.
+    `written` says whether the quorum contains any data.
     """
     data = facts.data
-    if data is None or data.error or data.node_id != member.id:
+    if data is None or data.error:
         return False
+    if data.node_id != member.id:
+        return False  # etcd takes its ID from the WAL, so it would start as another member.
     if data.unwritten and (written or data.cluster_id != listed.cluster_id):
-        return False
-    alone = data.is_only_voter and len(listed.voters) > 1
-    return not (alone or is_half_forced(facts) or facts.ran_committed)
+        return False  # The host has lost the member's data, and has bootstrapped again under the same member ID.
+    if data.is_only_voter and len(listed.voters) > 1:
+        return False  # This copy is from when the member was the only voter, and would serve alone.
+    if is_half_forced(facts):
+        return False  # Its WAL may have other entries than the leader's under the same index and term.
+    # It must not have run on entries that only a recovery committed, because the quorum may lack them.
+    return not facts.ran_committed
 
 
 def check_wal_unchanged(before: DataDir | None, now: DataDir, host: str = "") -> list[Problem]:
@@ -199,32 +239,46 @@ def find_stale_members(reached: Sequence[HostFacts]) -> dict[str, str]:
     """
     superseded = find_superseded(reached)
     reached = [facts for facts in reached if facts.name not in superseded]
-    found = [
-        (old.name, remover.name)
-        for remover in reached
-        for old in reached
-        if _has_removed(remover, old) and not _is_disputed(old, remover) and _has_authority(remover, old)
-    ]
-    removed = {old for old, _ in found}
-    # A member that only a stale member has removed may well still belong to the cluster.
-    return {old: remover for old, remover in found if remover not in removed} | superseded
+    trusted_removals = []
+    for remover in reached:
+        for old in reached:
+            if _has_removed(remover, old) and not _is_disputed(old, remover) and _has_authority(remover, old):
+                trusted_removals.append((old, remover))
+    removed = {old.name for old, _ in trusted_removals}
+    stale = {}
+    for old, remover in trusted_removals:
+        # A member that only a stale member has removed may well still belong to the cluster.
+        if remover.name not in removed:
+            stale[old.name] = remover.name
+    return stale | superseded
 
 
 def removed_by(old: HostFacts, reached: Sequence[HostFacts]) -> list[str]:
     """Return the hosts whose cluster has removed the member of `old`, except those that `old` has removed in turn."""
-    return [f.name for f in reached if f is not old and _has_removed(f, old) and not _has_removed(old, f)]
+    return [
+        other.name
+        for other in reached
+        if other is not old and _has_removed(other, old) and not _has_removed(old, other)
+    ]
 
 
 def is_removed_by_recovery(remover: HostFacts, old: HostFacts) -> bool:
     """Return whether a marker on `remover` says that a recovery forces it and lists `old` as an earlier member.
 
     A member that joined later was not removed by that recovery: `remover` was then forced again by hand, or its disk
-    contains an older copy. A recovery of a cluster with quorum forces no member. Markers written by early versions
-    list no members.
+    contains an older copy.
     """
-    markers = [marker for marker in (remover.forced_by, remover.own_marker) if marker is not None and marker.forces]
     old_id = own_id(old) or 0
-    return any(not m.members or old_id in m.member_ids or m.way_back == f"{old_id:x}" for m in markers)
+    for marker in (remover.forced_by, remover.own_marker):
+        if marker is None or not marker.forces:
+            continue  # A recovery of a cluster with quorum forces no member out.
+        if not marker.members:
+            return True  # Markers written by early versions list no members, so they cover all.
+        if old_id in marker.member_ids:
+            return True
+        if marker.way_back == f"{old_id:x}":
+            return True  # The recovery added this member, and dropped it again by rolling back the join.
+    return False
 
 
 def has_advanced(remover: HostFacts, old: HostFacts) -> bool:
@@ -233,14 +287,23 @@ def has_advanced(remover: HostFacts, old: HostFacts) -> bool:
     Within one history, a member that has the entry of its own removal is no longer a member. Raft's log order does not
     help here: a forced member elects itself at every start, each time in a new term.
     """
-    data, old_data = remover.data, old.data
+    data = remover.data
+    old_data = old.data
     if data is None or data.log is None or old_data is None:
         return False
-    if old_data.unwritten or old_data.has_outdated_members or is_half_forced(old):
+    if old_data.unwritten or is_half_forced(old):
+        return False  # The entries of a fresh bootstrap or an interrupted forced start contain no client's write.
+    if old_data.has_outdated_members:
+        return False  # Its member list does not show whether it has learned of the removal.
+    if old_data.node_id not in removals(remover):
         return False
-    if old_data.node_id not in removals(remover) & {member.id for member in old_data.members}:
-        return False
-    entries = [c.index for c in data.log.conf_changes if c.kind == "remove" and c.node_id == old_data.node_id]
+    if old_data.node_id not in {member.id for member in old_data.members}:
+        return False  # It knows of its removal.
+    entries = [
+        change.index
+        for change in data.log.conf_changes
+        if change.kind == "remove" and change.node_id == old_data.node_id
+    ]
     # A removal that only the database has predates the WAL that was read. If that was the whole WAL, it predates a restore.
     removed_at = min(entries, default=data.log.begins - 1)
     if not 0 < removed_at <= last_committed(old, old_data):
@@ -251,19 +314,29 @@ def has_advanced(remover: HostFacts, old: HostFacts) -> bool:
 
 def first_difference(*two: tuple[HostFacts, DataDir]) -> int:
     """Return the first index at which two WALs have different committed entries; 0 if their samples agree."""
-    # An interrupted forced start may have applied its removals, so only its WAL says what is committed.
-    committed = min((data.commit or 0) if data.half_removed else last_committed(facts, data) for facts, data in two)
-    one, other = (data.samples for _, data in two)
-    common = sorted(index for index in one.keys() & other.keys() if index <= committed)
-    return next((index for index in common if one[index] != other[index]), 0)
+    committed = min(_last_comparable_index(facts, data) for facts, data in two)
+    first, second = (data.samples for _, data in two)
+    for index in sorted(first.keys() & second.keys()):
+        # Uncommitted entries may differ within one history, because a new leader overwrites them.
+        if index <= committed and first[index] != second[index]:
+            return index
+    return 0
+
+
+def _last_comparable_index(facts: HostFacts, data: DataDir) -> int:
+    if data.half_removed:
+        # An interrupted forced start has applied its removals, so only its WAL says what is committed.
+        return data.commit or 0
+    return last_committed(facts, data)
 
 
 def _has_removed(remover: HostFacts, old: HostFacts) -> bool:
     old_id = own_id(old)
+    # Another cluster does not list the member either, but has not removed it.
     if old_id is None or _cluster_id(remover) != _cluster_id(old):
         return False
     if remover.api.is_healthy and remover.api.members is not None:
-        return old_id not in {m.id for m in remover.api.members.members}
+        return old_id not in {member.id for member in remover.api.members.members}
     return old_id in removals(remover)
 
 
@@ -272,9 +345,11 @@ def _is_disputed(old: HostFacts, remover: HostFacts) -> bool:
 
     The second case is needed because `old` never knew a member that joined after a forced start.
     """
-    api = remover.api
-    listed = {m.id for m in api.members.members} if api.is_healthy and api.members is not None else set()
-    listed |= {m.id for m in remover.data.members} if remover.data is not None else set()
+    listed: set[int] = set()
+    if remover.api.is_healthy and remover.api.members is not None:
+        listed.update(member.id for member in remover.api.members.members)
+    if remover.data is not None:
+        listed.update(member.id for member in remover.data.members)
     return _has_removed(old, remover) or bool(removals(old) & listed)
 
 
@@ -301,61 +376,86 @@ def fenced_without_marker(current: Sequence[HostFacts]) -> list[HostFacts]:
     A recovery fences the host of a removed member before it writes a marker there, and a host that is not to rejoin
     stays fenced after the end. So there is, or was, a cluster that such a member does not belong to.
     """
-    with_data = [
-        f for f in current if f.data is not None and f.data.has_wal and not f.data.error and not f.data.unwritten
-    ]
-    return [
-        f
-        for f in with_data
-        if f.unit.fenced and f.marker is None and not any(_has_removed(other, f) for other in current if other is not f)
-    ]
+    unexplained = []
+    for facts in current:
+        if not facts.unit.fenced or facts.marker is not None:
+            continue
+        data = facts.data
+        if data is None or not data.has_wal or data.error or data.unwritten:
+            continue  # It has no data from which an old cluster could be started by mistake.
+        if any(_has_removed(other, facts) for other in current if other is not facts):
+            continue  # The cluster that it does not belong to is here, which explains the fence.
+        unexplained.append(facts)
+    return unexplained
 
 
 def drop_finished_markers(survey: Survey) -> dict[str, HostFacts | UnreachableHost]:
     """Return the survey without the markers of recoveries that ended while the marked hosts were unreachable.
 
-    The survivor shows that a recovery has ended: it was forced by that recovery or a later one, and no longer has the
-    marker. Resuming such a recovery would mistake its old backups for current ones, and its old member list for the
-    state to roll back to. The same goes for a recovery that was abandoned before its forced start, because the hosts
-    came back.
-
-    A healthy member of the survivor's cluster keeps its marker. In that case a run was interrupted while it removed the
-    markers, and the next run finishes the job.
+    Resuming such a recovery would mistake its old backups for current ones, and its old member list for the state to
+    roll back to. The same goes for a recovery that was abandoned before its forced start, because the hosts came back.
     """
-    still_fencing = {f.marker.recovery for f in reached_hosts(survey) if f.marker and f.unit.fenced}
+    cleaned = dict(survey)
+    for name, facts in survey.items():
+        if isinstance(facts, HostFacts) and facts.marker is not None and _has_ended(facts, facts.marker, survey):
+            cleaned[name] = replace(facts, marker=None)
+    return cleaned
 
-    def is_abandoned(survivor: HostFacts, marker: Marker) -> bool:
-        """Return whether the recovery never forced, and the cluster has since regained quorum and lost it again."""
-        forced = survivor.forced_by is not None and survivor.forced_by.recovery >= marker.recovery
-        elected_since = survivor.data is not None and 0 < marker.term < survivor.data.last_term
-        has_quorum = survivor.api.is_healthy or survivor.serves_others
-        return elected_since and not forced and not has_quorum and marker.recovery not in still_fencing
 
-    def has_ended(facts: HostFacts, marker: Marker) -> bool:
-        if is_outdated(facts, marker, reached_hosts(survey)):
-            return True
-        survivor = survey.get(marker.survivor)
-        if marker.restore is not None or not isinstance(survivor, HostFacts):
-            return False
-        if is_abandoned(survivor, marker):
-            return True
-        if survivor.marker and survivor.marker.recovery == marker.recovery:
-            return False
-        if not marker.forces:  # a recovery with quorum: once the member list has changed, no abort can use the marker
-            listed = survivor.api.members or survivor.data
-            if listed is None or {m.id for m in listed.members} in (set(), set(map(id_of, marker.members))):
-                return False
-        elif survivor.forced_by is None or survivor.forced_by.recovery < marker.recovery:
-            return False
-        shared = survivor.api.members if facts.api.is_healthy and survivor.api.is_healthy else None
-        return shared is None or own_id(facts) not in {member.id for member in shared.members}
+def _has_ended(facts: HostFacts, marker: Marker, survey: Survey) -> bool:
+    """Return whether the recovery in a host's marker is over, so that no run may resume or abort it."""
+    reached = reached_hosts(survey)
+    if is_outdated(facts, marker, reached):
+        return True
+    if marker.restore is not None:
+        return False  # A restore forces no survivor, so only `is_outdated` can tell its end.
+    survivor = survey.get(marker.survivor)
+    if not isinstance(survivor, HostFacts):
+        return False  # Only the survivor can show that the recovery has ended.
+    if _is_abandoned(survivor, marker, reached):
+        return True
+    if survivor.marker and survivor.marker.recovery == marker.recovery:
+        return False  # The recovery is unfinished on the survivor too.
+    if not _is_past_rollback(survivor, marker):
+        return False  # An abort still needs the marker to restore this host.
+    # A healthy member of the survivor's cluster keeps its marker. A run was interrupted while it removed the markers,
+    # and the next run finishes the job.
+    return not _is_serving_with(facts, survivor)
 
-    return {
-        name: replace(facts, marker=None)
-        if isinstance(facts, HostFacts) and facts.marker is not None and has_ended(facts, facts.marker)
-        else facts
-        for name, facts in survey.items()
-    }
+
+def _is_abandoned(survivor: HostFacts, marker: Marker, reached: Sequence[HostFacts]) -> bool:
+    """Return whether the recovery never forced, and the cluster has since regained quorum and lost it again."""
+    has_elected_since = survivor.data is not None and 0 < marker.term < survivor.data.last_term
+    if not has_elected_since:
+        return False
+    if _is_forced_since(survivor, marker):
+        return False  # The forced start explains the later term.
+    if survivor.api.is_healthy or survivor.serves_others:
+        return False  # The quorum is still there, even if it denies Requorum's requests.
+    # A fence that is still in place shows that the hosts were not simply started again.
+    fenced = [facts for facts in reached if facts.unit.fenced]
+    return not any(facts.marker and facts.marker.recovery == marker.recovery for facts in fenced)
+
+
+def _is_forced_since(survivor: HostFacts, marker: Marker) -> bool:
+    """Return whether the marker's recovery or a later one has forced the survivor. Recovery IDs sort by time."""
+    return survivor.forced_by is not None and survivor.forced_by.recovery >= marker.recovery
+
+
+def _is_past_rollback(survivor: HostFacts, marker: Marker) -> bool:
+    """Return whether the survivor was forced or, in a recovery with quorum, whether its member list has changed."""
+    if marker.forces:
+        return _is_forced_since(survivor, marker)
+    listed = survivor.api.members or survivor.data
+    if listed is None or not listed.members:
+        return False  # A list that could not be read is not known to have changed.
+    return {member.id for member in listed.members} != set(map(id_of, marker.members))
+
+
+def _is_serving_with(facts: HostFacts, survivor: HostFacts) -> bool:
+    if not facts.api.is_healthy or not survivor.api.is_healthy or survivor.api.members is None:
+        return False
+    return own_id(facts) in {member.id for member in survivor.api.members.members}
 
 
 @dataclass(frozen=True)
@@ -373,13 +473,16 @@ def unfinished_join_rollback(reached: Sequence[HostFacts]) -> JoinRollback | Non
     committed or not. The other two could then be a quorum, and the rollback no longer applies.
     """
     for facts in reached:
-        data = facts.data
-        if facts.marker is None or facts.marker.survivor != facts.name or data is None or data.error:
+        marker = facts.own_marker
+        if marker is None:
             continue
+        data = facts.data
+        if data is None or data.error:
+            continue  # Either it serves again, or its voters are unknown.
         voters = voter_ids_of((*data.eventual_members, *data.members))
-        dropped = [m for m in voters_of(data.members) if f"{m.id:x}" == facts.marker.way_back]
-        if dropped and voters == {data.node_id, dropped[0].id}:
-            return JoinRollback(facts.name, dropped[0])
+        for member in voters_of(data.members):
+            if f"{member.id:x}" == marker.way_back and voters == {data.node_id, member.id}:
+                return JoinRollback(facts.name, member)
     return None
 
 
@@ -387,4 +490,4 @@ def is_rollback_obsolete(dropped_id: str, survivor: HostFacts | None) -> bool:
     """Return whether the member that a join rollback was to drop (ID in hex) now votes in a healthy quorum."""
     if survivor is None or not survivor.api.is_healthy or survivor.api.members is None:
         return False
-    return dropped_id in {m.hex_id for m in survivor.api.members.voters}
+    return dropped_id in {member.hex_id for member in survivor.api.members.voters}

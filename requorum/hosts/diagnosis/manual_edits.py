@@ -37,7 +37,8 @@ def describe_edit(facts: HostFacts, edit: Edit) -> str:
     places = dict.fromkeys(conf.source.place_of(conf.settings.get(setting)) for setting in edit)
     instruction = f"In {' and '.join(places)}, {change}."
     if launcher is None or conf.launch is None:
-        return f"{instruction} {RERUN}"
+        return f"{instruction} {RERUN}"  # It is unknown how etcd is started, so there is no command to offer.
+    # A container keeps the flags and variables with which it was created, so a restart would not apply the edit.
     if launcher.reuses_container and not _is_in_files(conf, edit):
         return lines(_describe_new_container(facts, launcher, conf.launch.container, change), RERUN)
     if launcher.is_lost_on_stop:
@@ -46,9 +47,10 @@ def describe_edit(facts: HostFacts, edit: Edit) -> str:
     if facts.processes and not launcher.engine:  # A supervisor may signal only the script that has started etcd.
         stop = lines(stop, "If its process is left behind, end it with SIGTERM.")
     if not facts.api.is_healthy:
-        return lines(
-            stop, "Leave it stopped.", "" if conf.launch.config_file else _describe_inventory_entry(edit), RERUN
-        )
+        # Only the next diagnosis can tell whether this member is safe to start. That run can read a configuration file,
+        # but it has no process from which to read flags and variables.
+        inventory_entry = "" if conf.launch.config_file else _describe_inventory_entry(edit)
+        return lines(stop, "Leave it stopped.", inventory_entry, RERUN)
     if launcher.has_operators_commands:  # The present start command may itself have the old value.
         return lines(stop, f"Start it again with the edited settings. {_ONE_AT_A_TIME} {RERUN}")
     return lines(stop, "Start it again:", command(launcher.start), f"{_ONE_AT_A_TIME} {RERUN}")
@@ -75,11 +77,15 @@ def _describe_values(conf: EtcdConfig, edit: Edit) -> str:
 
 
 def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, change: str) -> str:
-    """The new container is created first, because a stop may delete an anonymous volume that no other one uses."""
+    """Return how to replace a container with one that has other settings.
+
+    The new container is created first, because a stop may delete an anonymous volume that no other one uses.
+    """
     engine = launcher.engine
     current = quote(name)
     new = quote(f"{name}-new")
     old = quote(f"{name}-old-{facts.machine.time:%Y%m%d-%H%M%S}")
+    # The first command fails if the new container does not exist, so that the old one is not stopped too early.
     swap = [f"{engine} inspect -f '{{{{.Name}}}}' {new}", launcher.stop]
     note = ""
     if launcher.restart_policy not in ("", "no"):  # Otherwise the engine may start both after a reboot.
@@ -89,7 +95,7 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
                 "`podman update --restart` needs Podman 5.1. With an older one, leave that part out, and afterwards run "
                 f"`podman rm {old}`, so that a reboot cannot start both."
             )
-    if not launcher.is_lost_on_stop:
+    if not launcher.is_lost_on_stop:  # With --rm, the stop has already removed the old container.
         swap.append(f"{engine} rename {current} {old}")
     swap.append(f"{engine} rename {new} {current}")
     if facts.api.is_healthy:
@@ -123,7 +129,9 @@ def unchanged_settings_tasks(members: Sequence[HostFacts], *, is_complete: bool)
         members: The hosts that end as members.
         is_complete: No member is missing from them, or is to join later. Only then is the right list known.
     """
-    pairs = [(facts.conf.name, url) for facts in members for url in facts.conf.peer_urls]
+    pairs = []
+    for facts in members:
+        pairs += [(facts.conf.name, url) for url in facts.conf.peer_urls]
     hosts_by_task: dict[str, list[HostFacts]] = {}
     for facts in members:
         conf = facts.conf
@@ -131,11 +139,14 @@ def unchanged_settings_tasks(members: Sequence[HostFacts], *, is_complete: bool)
         risk = "start with an outdated member list"
         if is_complete and set(conf.initial_cluster) != set(pairs):
             edit["initial-cluster"] = ",".join(map("=".join, pairs))
-            edit.update(dict.fromkeys(filter(conf.get, DISCOVERY_SETTINGS)))
+            # etcd refuses to start with both a list and discovery.
+            for setting in DISCOVERY_SETTINGS:
+                if conf.get(setting):
+                    edit[setting] = None
         if conf.get("initial-cluster-state") != "existing":
             edit["initial-cluster-state"] = "existing"
             risk = "bootstrap an empty cluster"
-        if edit and not facts.advisor.edits_settings:
+        if edit and not facts.advisor.edits_settings:  # Elsewhere the recovery makes these edits itself.
             task = f"If it ever loses its data, etcd may {risk}. At a quiet time, {_describe_values(conf, edit)}."
             hosts_by_task.setdefault(task, []).append(facts)
     return [f"{names_of(hosts)}: {task} See {bundle.shown(_GUIDE)}." for task, hosts in hosts_by_task.items()]
@@ -144,6 +155,7 @@ def unchanged_settings_tasks(members: Sequence[HostFacts], *, is_complete: bool)
 def check_runbook_knows_runtime(hosts: Iterable[HostFacts]) -> list[Problem]:
     """Return a problem if a site's copy of an earlier runbook would try to edit settings that were only observed."""
     observed = [facts for facts in hosts if not facts.advisor.edits_settings]
+    # The step that forces a copy of the data shows that a runbook can do without editing settings.
     if not observed or bundle.has_step_function("test_force_copy"):
         return []
     summary = f"Requorum cannot edit etcd's settings on {names_of(observed)}, and this runbook's steps depend on that."

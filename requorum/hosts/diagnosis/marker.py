@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from requorum.etcd.api.responses import Member
 from requorum.etcd.bump import DatabaseBump, Reason
 from requorum.etcd.restore import Restore
+from requorum.etcd.storage.backend import DbMember
 from requorum.hosts.diagnosis.lineage import is_rollback_obsolete
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
@@ -16,7 +18,7 @@ from requorum.run.verdict import Verdict
 
 
 def make_marker(
-    new: Marker, existing: Sequence[Marker], found: HostDiagnosis, reached: Mapping[str, HostFacts]
+    new: Marker, existing: Sequence[Marker], diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]
 ) -> Marker:
     """Return the marker that all hosts share. A resumed recovery keeps its original operator, run and member list.
 
@@ -24,24 +26,41 @@ def make_marker(
         new: a marker that only identifies this run and its plan.
         existing: the markers that earlier runs of the recovery have written.
     """
-    survivor, record = reached.get(found.survivor), found.plan(BumpPlan).record
-    if existing:
-        dropped = max(one.way_back for one in existing)
-        dropped = "" if is_rollback_obsolete(dropped, survivor) else dropped
-        marker = replace(existing[0], found=None, way_back=dropped, plan=max(one.plan for one in existing) or new.plan)
-    else:
-        members = member_lines(survivor) if survivor else ()
-        term = survivor.data.last_term if survivor and survivor.data else 0
-        marker = replace(new, members=members, term=term, restore=found.restore if found.bump else None)
+    survivor = reached.get(diagnosis.survivor)
+    bump = diagnosis.plan(BumpPlan).record
+    marker = _merge_markers(existing, new, survivor) if existing else _make_first_marker(new, diagnosis, survivor)
+    # After the forced start, a resumed run finds a quorum. It must still know that this recovery has forced.
+    forces = diagnosis.verdict is Verdict.LOST or any(earlier.forces for earlier in existing)
+    # A resumed run that does not decide about the bump again must give the same answer on restarting the clients.
+    lossless = marker.lossless
+    if diagnosis.bump:
+        lossless = diagnosis.bump.reason is Reason.NOTHING_LOST
     return replace(
         marker,
-        survivor=found.survivor,
-        forces=found.verdict is Verdict.LOST or any(one.forces for one in existing),
-        bump=record if isinstance(record, Restore) else None,
-        database_bump=record if isinstance(record, DatabaseBump) else None,
-        lossless=found.bump.reason is Reason.NOTHING_LOST if found.bump else marker.lossless,
-        repairs=found.repairs,
+        survivor=diagnosis.survivor,
+        forces=forces,
+        bump=bump if isinstance(bump, Restore) else None,
+        database_bump=bump if isinstance(bump, DatabaseBump) else None,
+        lossless=lossless,
+        repairs=diagnosis.repairs,
     )
+
+
+def _make_first_marker(new: Marker, diagnosis: HostDiagnosis, survivor: HostFacts | None) -> Marker:
+    """Record the state in which the recovery begins. Later runs compare with it to see what has happened since."""
+    members = member_lines(survivor) if survivor else ()
+    term = survivor.data.last_term if survivor and survivor.data else 0
+    return replace(new, members=members, term=term, restore=diagnosis.restore if diagnosis.bump else None)
+
+
+def _merge_markers(existing: Sequence[Marker], new: Marker, survivor: HostFacts | None) -> Marker:
+    """Return what the earlier runs have recorded, without the baseline (`found`), which is each host's own."""
+    # An interrupted run may have written these values to only some hosts. `max` prefers a value to an empty string.
+    plan = max(marker.plan for marker in existing)
+    dropped_id = max(marker.way_back for marker in existing)
+    if is_rollback_obsolete(dropped_id, survivor):
+        dropped_id = ""  # The join has succeeded after all, so no later run may force that member out.
+    return replace(existing[0], found=None, way_back=dropped_id, plan=plan or new.plan)
 
 
 def member_lines(facts: HostFacts) -> tuple[str, ...]:
@@ -51,8 +70,12 @@ def member_lines(facts: HostFacts) -> tuple[str, ...]:
     writes its removals to the WAL before they are committed.
     """
     if facts.api.is_healthy and facts.api.members is not None:
-        return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in facts.api.members.members))
+        return _as_lines(facts.api.members.members)
     data = facts.data
     if data is None or data.error or data.log is None:
         return ()
-    return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in data.eventual_members))
+    return _as_lines(data.eventual_members)
+
+
+def _as_lines(members: Iterable[Member | DbMember]) -> tuple[str, ...]:
+    return tuple(sorted(line_of(member.id, member.peer_urls, learner=member.is_learner) for member in members))

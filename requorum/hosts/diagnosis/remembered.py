@@ -53,13 +53,18 @@ class _Record:
 
 def record_decisions(inventory: Inventory, survey: Survey, survivor: str, markers: Sequence[Marker]) -> Decided | None:
     """Return the inventory's flags with the state that they apply to; None if this recovery has never had any."""
-    decisions, replaced = inventory.decisions, _replaced(markers)
-    if not (decisions or replaced):
+    decisions = inventory.decisions
+    replaced_earlier = _replaced(markers)
+    if not decisions and not replaced_earlier:
         return None
-    seen = _observe(inventory, survey, survivor)
-    replaced = {name: seen[name].member for name in decisions.replace} | replaced
-    members = (one for name in decisions.lost if name not in seen for one in _members_named(name, inventory, survey))
-    return Decided(decisions.flags, (*seen.values(), *members), tuple(sorted(replaced.items())))
+    hosts = _observe(inventory, survey, survivor)
+    # The earlier record wins. Otherwise a repeated `--replace` would come to mean the member that has joined since.
+    replaced = {name: hosts[name].member for name in decisions.replace} | replaced_earlier
+    seen = list(hosts.values())
+    for name in decisions.lost:
+        if name not in hosts:  # It names a member whose host is not in the inventory.
+            seen += _members_named(name, inventory, survey)
+    return Decided(decisions.flags, tuple(seen), tuple(sorted(replaced.items())))
 
 
 def recall_decisions(
@@ -100,7 +105,8 @@ def recall_decisions(
 
     pending = _drop_finished_replacements(remembered | typed, record, markers)
     notes += pending.notes
-    if added := Decisions.parse(flag for flag in pending.decisions.flags if flag not in typed.flags):
+    added = Decisions.parse(flag for flag in pending.decisions.flags if flag not in typed.flags)
+    if added:
         notes.insert(0, f"Remembered from recovery {record.marker.recovery}: `{added}`.")
     return Recalled(pending.decisions, tuple(notes))
 
@@ -216,79 +222,127 @@ def _drop_finished_replacements(decisions: Decisions, record: _Record, markers: 
 def _hostless(inventory: Inventory, survey: Survey) -> list[Member | DbMember]:
     """Return the members whose listed hosts are not in the inventory, even if their data has been brought to one that is."""
     reached = reached_hosts(survey)
-    moved = ("", *(facts.name for facts in reached if facts.move and facts.move.old))
-    copied = {own_id(f) for f in reached} - {
-        one.id for one in known_members(reached) for f in reached if set(one.peer_urls) & set(f.conf.peer_urls)
-    }
-    return [
-        one
-        for one in known_members(reached)
-        if host_of(one, inventory, survey) in moved or (one.id in copied and not expected_host(one, inventory))
-    ]
+    members = known_members(reached)
+    moved_hosts = {facts.name for facts in reached if facts.move and facts.move.old}
+    # A member's data has been copied if some host has it, but no host advertises the member's URL.
+    copied_ids = {own_id(facts) for facts in reached}
+    for member in members:
+        if any(set(member.peer_urls) & set(facts.conf.peer_urls) for facts in reached):
+            copied_ids.discard(member.id)
+
+    hostless = []
+    for member in members:
+        host = host_of(member, inventory, survey)
+        # `host_of` follows the data. The machine at the listed address is then another one, which `--lost` may name.
+        is_copy_of_unlisted = member.id in copied_ids and not expected_host(member, inventory)
+        if not host or host in moved_hosts or is_copy_of_unlisted:
+            hostless.append(member)
+    return hostless
 
 
 def _members_named(name: str, inventory: Inventory, survey: Survey) -> list[HostSeen]:
-    return [HostSeen(name, id_) for id_ in sorted({m.id for m in _hostless(inventory, survey) if is_name_of(m, name)})]
+    """Return the members without a host that a value of `--lost` stands for."""
+    member_ids = {member.id for member in _hostless(inventory, survey) if is_name_of(member, name)}
+    return [HostSeen(name, member_id) for member_id in sorted(member_ids)]
 
 
 def _replaced(markers: Sequence[Marker]) -> dict[str, int]:
-    return {name: old for marker in markers if marker.decided for name, old in marker.decided.replaced}
+    """Return the ID of the member that `--replace` meant when it was first given, by host."""
+    replaced: dict[str, int] = {}
+    for marker in markers:
+        if marker.decided:
+            replaced.update(marker.decided.replaced)
+    return replaced
 
 
 def _observe(inventory: Inventory, survey: Survey, survivor: str) -> dict[str, HostSeen]:
-    """Return the state of each host. The member list is the survivor's, or else that of a healthy member."""
-    sources = [facts for facts in reached_hosts(survey) if facts.name == survivor]
-    sources += [facts for facts in reached_hosts(survey) if facts.api.is_healthy]
-    lists = (f.api.members.members if f.api.members else f.data.members if f.data else () for f in sources)
-    listed = {host_of(member, inventory, survey): member.id for member in next(filter(None, lists), ())}
+    """Return the state of each host."""
+    reached = reached_hosts(survey)
+    listed = {host_of(member, inventory, survey): member.id for member in _find_member_list(reached, survivor)}
     seen = {name: HostSeen(name, listed.get(name, 0)) for name in survey}
-    for facts in reached_hosts(survey):
-        data, status = facts.data, facts.api.status
-        seen[facts.name] = replace(
-            seen[facts.name],
-            reached=True,
-            data_of=0 if data and data.unwritten else own_id(facts) or 0,
-            revision=max(status.revision if status else 0, (data.revision or 0) if data else 0),
-            last_index=data.last[1] if data and data.last else 0,
-        )
+    for facts in reached:
+        seen[facts.name] = _observe_host(facts, listed.get(facts.name, 0))
     return seen
 
 
+def _find_member_list(reached: Sequence[HostFacts], survivor: str) -> Sequence[Member | DbMember]:
+    """Return the survivor's member list, or else that of a healthy member."""
+    sources = [facts for facts in reached if facts.name == survivor]
+    sources += [facts for facts in reached if facts.api.is_healthy]
+    for facts in sources:
+        listed = facts.api.members or facts.data
+        if listed and listed.members:
+            return listed.members
+    return ()
+
+
+def _observe_host(facts: HostFacts, member_id: int) -> HostSeen:
+    data_of = own_id(facts) or 0
+    revision = facts.api.status.revision if facts.api.status else 0
+    last_index = 0
+    data = facts.data
+    if data:
+        revision = max(revision, data.revision or 0)
+        if data.last:
+            _, last_index = data.last
+        if data.unwritten:
+            data_of = 0  # What etcd creates when it starts on an emptied host must not count as data that has appeared.
+    return HostSeen(facts.name, member_id, reached=True, data_of=data_of, revision=revision, last_index=last_index)
+
+
 def _has_rejoined(before: HostSeen, now: HostSeen) -> bool:
+    """Return whether the member list has a new member for this host."""
     return now.member not in (0, before.member)
 
 
 def _has_more_data(before: HostSeen, now: HostSeen) -> bool:
-    """Compare the WALs if both were read. A database may have caught up with its WAL in between."""
+    """Return whether a host has data that it did not have when the operator decided."""
     if now.data_of not in (0, before.data_of):
-        return True
+        return True  # The operator has not seen this member's data here at all.
     if before.last_index and now.last_index:
+        # The WALs decide if both were read, because a database may have caught up with its WAL in between.
         return bool(now.data_of) and now.last_index > before.last_index
-    return now.revision > max(1, before.revision)
+    return now.revision > max(1, before.revision)  # An empty database is at revision 1.
 
 
 def _is_still_lost(before: HostSeen | None, now: HostSeen | None) -> bool:
     if before is None or now is None:
-        return False
-    return before.reached == now.reached and not _has_rejoined(before, now) and not _has_more_data(before, now)
+        return False  # The name was not that of a host then, or is not now.
+    if before.reached != now.reached:
+        return False  # The host has returned or has gone since, which the operator could not know.
+    if _has_rejoined(before, now):
+        return False  # The flag was meant for the old member.
+    return not _has_more_data(before, now)
 
 
 def _is_replaced(now: HostSeen, old: int) -> bool:
+    """Return whether the member with the ID `old` is gone. If the list has none for the host, its data decides."""
     return (now.member or now.data_of) != old
 
 
 def _has_new_loss(before: HostSeen | None, now: HostSeen, marker: Marker, survey: Survey) -> bool:
     """Return whether the data to be discarded on a host has grown, or the survivor's has shrunk."""
-    facts, survivor = survey[now.host], survey.get(marker.survivor)
-    before = before or HostSeen(now.host)
+    facts = survey[now.host]
+    survivor = survey.get(marker.survivor)
+    before = before or HostSeen(now.host)  # All data counts as new on a host that was added to the inventory since.
     if not isinstance(facts, HostFacts):
-        return False
+        return False  # Nothing is discarded on an unreachable host.
     if marker.restore:
+        # The restored data is new too, but it is what the run keeps.
         return facts.cluster_id != marker.restore.cluster_id and _has_more_data(before, now)
     if facts is survivor:
-        return 0 < now.revision < before.revision
-    if isinstance(survivor, HostFacts) and survivor.api.is_healthy and now.data_of == now.member:
-        is_following = facts.api.is_healthy and {m.id for m in facts.members} == {m.id for m in survivor.members}
-        if is_following or _has_rejoined(before, now):
-            return False
+        return 0 < now.revision < before.revision  # A revision of 0 was not read.
+    has_data_of_listed_member = now.data_of == now.member
+    if isinstance(survivor, HostFacts) and survivor.api.is_healthy and has_data_of_listed_member:
+        if _is_following(facts, survivor):
+            return False  # Its new writes are those of the survivor's cluster, and are kept.
+        if _has_rejoined(before, now):
+            return False  # A new member has all of its data from the survivor, even if it is stopped now.
     return _has_more_data(before, now)
+
+
+def _is_following(facts: HostFacts, survivor: HostFacts) -> bool:
+    """Return whether a member serves in the survivor's cluster, rather than in one of its own."""
+    if not facts.api.is_healthy:
+        return False
+    return {member.id for member in facts.members} == {member.id for member in survivor.members}

@@ -6,7 +6,7 @@ so no cluster from before it has that ID.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum.common import invocation
@@ -63,13 +63,19 @@ class RestoredCluster:
     @property
     def members(self) -> tuple[str, ...]:
         """The hosts on which a resumed run works."""
-        return tuple(name for name in self.restore.hosts if name in self.names or not self.has_started)
+        if not self.has_started:
+            return self.restore.hosts
+        # The cluster may have accepted writes. A host that has lost its data since must not get the snapshot again.
+        return tuple(name for name in self.restore.hosts if name in self.names)
 
     @property
     def needs_recovery(self) -> bool:
         """It has lost members since it started, so the steps of a restore cannot finish it."""
         all_hosts = self.restore.hosts
-        return len(self.members) < quorum_of(len(all_hosts)) or (self.members != all_hosts and self.is_serving)
+        if len(self.members) < quorum_of(len(all_hosts)):
+            return True  # Starting the remaining members would not give them a quorum.
+        # Once the remaining members serve, the others have to join as new members.
+        return self.members != all_hosts and self.is_serving
 
     def describe(self) -> str:
         state = "has started" if self.has_started else "has not started yet"
@@ -84,7 +90,8 @@ class RestoredCluster:
 
     def refuse_other(self, snapshot: Snapshot | None) -> Problem:
         """Return the refusal of a run that has no snapshot, or another one than this unfinished restore."""
-        restore, remedy = self.restore, self.advise_finishing()
+        restore = self.restore
+        remedy = self.advise_finishing()
         summary = f"The restore of {restore.source} (SHA-256 {restore.snapshot[:16]}) is unfinished"
         if snapshot is None:
             return Problem("restore-unfinished", "", f"{summary}, and its cluster has no quorum yet.", remedy)
@@ -93,31 +100,49 @@ class RestoredCluster:
 
 
 def find_unfinished(reached: Sequence[HostFacts]) -> RestoredCluster | None:
-    """Return the restore that has to be resumed; None if there is none, or if only an ordinary recovery can continue it.
-
-    That is so once it is recorded as finished on some host, or a member of it has been forced.
-    """
+    """Return the restore that has to be resumed; None if there is none, or if only an ordinary recovery can continue it."""
     markers = [facts.marker for facts in reached if facts.marker and facts.restore]
-    newest = max(markers, key=lambda marker: (marker.recovery, marker.forces), default=None)
-    if newest is None or newest.forces:
+    if not markers:
         return None
-    is_finished = any(f.restored_by and f.restored_by.recovery >= newest.recovery for f in reached)
-    return None if is_finished else _describe(newest, reached)
+    # Recovery IDs sort by time. Within one restore, a single marker that records a forced start is enough.
+    newest = max(markers, key=lambda marker: (marker.recovery, marker.forces))
+    if newest.forces:
+        return None  # A member has been forced since, so the restore's member list no longer applies.
+    for facts in reached:
+        if facts.restored_by and facts.restored_by.recovery >= newest.recovery:
+            return None  # This restore or a later one has finished, and only a marker is left over.
+    return _describe(newest, reached)
 
 
 def find_resumable(reached: Sequence[HostFacts]) -> RestoredCluster | None:
     """Return the unfinished restore, unless it has started and all of its data is gone again."""
     unfinished = find_unfinished(reached)
-    return unfinished if unfinished and (unfinished.hosts or not unfinished.has_started) else None
+    if unfinished and unfinished.has_started and not unfinished.hosts:
+        return None
+    return unfinished
 
 
 def find_restored_cluster(reached: Sequence[HostFacts]) -> RestoredCluster | None:
     """Return the newest restored cluster that has started and whose data is still on some host."""
-    markers = [m for f in reached for m in (f.marker, f.restored_by) if m]
-    markers += [as_record(m) for f in reached for m in (f.marker, f.forced_by) if m and m.bump]
-    markers.sort(key=lambda m: m.recovery)
-    found = (_describe(marker, reached) for marker in reversed(markers))
-    return next((cluster for cluster in found if cluster and cluster.hosts and cluster.has_started), None)
+    markers = list(_restore_markers(reached))
+    for facts in reached:
+        for marker in (facts.marker, facts.forced_by):
+            if marker and marker.bump:  # This kind of revision bump has restored the survivor's database.
+                markers.append(as_record(marker))
+    markers.sort(key=lambda marker: marker.recovery)
+    for marker in reversed(markers):
+        cluster = _describe(marker, reached)
+        if cluster and cluster.hosts and cluster.has_started:
+            return cluster
+    return None
+
+
+def _restore_markers(reached: Sequence[HostFacts]) -> Iterator[Marker]:
+    """Yield the markers of unfinished restores and the records of finished ones."""
+    for facts in reached:
+        for marker in (facts.marker, facts.restored_by):
+            if marker and marker.restore:
+                yield marker
 
 
 def record_for(reached: Iterable[HostFacts]) -> Marker | None:
@@ -139,28 +164,32 @@ def as_record(marker: Marker) -> Marker:
 def find_superseded(reached: Sequence[HostFacts]) -> dict[str, str]:
     """Return the hosts that took no part in a restore and still have the old cluster, each with a restored host."""
     cluster = find_restored_cluster(reached)
-    return {f.name: cluster.names[0] for f in reached if _is_superseded(f, cluster)} if cluster else {}
+    if cluster is None:
+        return {}
+    return {facts.name: cluster.names[0] for facts in reached if _is_superseded(facts, cluster)}
 
 
 def is_outdated(facts: HostFacts, marker: Marker, reached: Sequence[HostFacts]) -> bool:
-    """Return whether a host's recovery marker is void because of a restore, its own or a later one.
-
-    A healthy member keeps the marker of its finished restore: a run was interrupted while it removed the markers.
-    """
-    restores = [m for f in reached for m in (f.marker, f.restored_by) if m and m.restore]
-    if any(m.recovery > marker.recovery for m in restores):
-        return True
+    """Return whether a host's recovery marker is void because of a restore, its own or a later one."""
+    if any(other.recovery > marker.recovery for other in _restore_markers(reached)):
+        return True  # A new restore replaces any unfinished recovery.
     if marker.restore is None:
         return False
-    if any(f.marker and f.marker.recovery > marker.recovery for f in reached):
-        return True
-    is_finished = any(f.restored_by and f.restored_by.recovery == marker.recovery for f in reached)
-    return is_finished and not (facts.api.is_healthy and facts.cluster_id == marker.restore.cluster_id)
+    if any(host.marker and host.marker.recovery > marker.recovery for host in reached):
+        return True  # A later recovery has begun, so this restore must not be resumed.
+    if facts.api.is_healthy and facts.cluster_id == marker.restore.cluster_id:
+        # If the restore has finished, a run was interrupted while it removed the markers. The next run removes this one.
+        return False
+    return any(host.restored_by and host.restored_by.recovery == marker.recovery for host in reached)
 
 
 def without_markers(survey: Survey) -> dict[str, HostFacts | UnreachableHost]:
     """Return the survey on which a new restore begins. It replaces any unfinished recovery, and has its own baseline."""
-    return {name: replace(f, marker=None) if isinstance(f, HostFacts) else f for name, f in survey.items()}
+    unmarked = dict(survey)
+    for name, facts in survey.items():
+        if isinstance(facts, HostFacts):
+            unmarked[name] = replace(facts, marker=None)
+    return unmarked
 
 
 def _describe(marker: Marker, reached: Sequence[HostFacts]) -> RestoredCluster | None:
@@ -168,30 +197,43 @@ def _describe(marker: Marker, reached: Sequence[HostFacts]) -> RestoredCluster |
         return None
     hosts = tuple(facts for facts in reached if _has_data_of(facts, marker.restore))
     marked = [facts for facts in reached if facts.marker and facts.marker.recovery == marker.recovery]
-    # The directory that shows the stage is removed before the marker is.
+    # The directory that shows a host's stage is removed before the marker is. So a host that has the cluster's data
+    # without such a stage shows that the cluster has started, and so does one that serves.
     is_past_stages = any(facts.api.is_healthy or not has_restored_data(facts) for facts in hosts)
     return RestoredCluster(marker, marker.restore, hosts, is_past_stages or bool(started_hosts(marked)))
 
 
 def _has_data_of(facts: HostFacts, restore: Restore) -> bool:
-    """Emptied hosts that have the restore's token can bootstrap under its IDs, but not at its revision."""
+    """Return whether a host has usable data of the restored cluster.
+
+    Emptied hosts that have the restore's token can bootstrap under its IDs, but not at its revision.
+    """
     if facts.cluster_id != restore.cluster_id:
         return False
     if facts.api.is_healthy and facts.api.status is not None:
         return facts.api.status.revision >= restore.revision
     data = facts.data
-    return data is None or data.busy or (not data.error and (data.revision or 0) >= restore.revision)
+    if data is None or data.busy:
+        return True  # etcd is running under that cluster ID. A database that was not read is not known to be damaged.
+    if data.error:
+        return False
+    return (data.revision or 0) >= restore.revision
 
 
 def _is_superseded(facts: HostFacts, cluster: RestoredCluster) -> bool:
+    """Return whether a host still has the data of the cluster that a restore has replaced."""
     restore = cluster.restore
-    if facts.name in restore.hosts or facts.cluster_id in (None, restore.cluster_id):
+    if facts.name in restore.hosts:
+        return False  # The restore has moved its old data aside, so nobody has decided about what it has now.
+    if facts.cluster_id in (None, restore.cluster_id):
         return False
-    # It has joined since, or a later recovery has made a cluster here. Its data is then not the old cluster's.
-    later = (facts.restored_by, facts.forced_by, facts.marker if facts.restore else None)
-    if any(m and m.recovery > cluster.marker.recovery for m in later):
-        return False
-    if facts.restored_by and facts.restored_by.recovery == cluster.marker.recovery:
-        return False
-    restored_urls = {url for member in restore.members for url in member.peer_urls}
-    return facts.name in restore.absent or bool(restored_urls & facts.urls_of_members)
+    if facts.restored_by and facts.restored_by.recovery >= cluster.marker.recovery:
+        return False  # It has since been a member of this restored cluster or of a later one.
+    unfinished_restore = facts.marker if facts.restore else None
+    for marker in (facts.forced_by, unfinished_restore):
+        if marker and marker.recovery > cluster.marker.recovery:
+            return False  # A later recovery has made a cluster here, which may have newer writes.
+    if facts.name in restore.absent:
+        return True
+    # The restore did not know this host. Unless it lists one of the restored members, it may be of an unrelated cluster.
+    return any(facts.urls_of_members.intersection(member.peer_urls) for member in restore.members)

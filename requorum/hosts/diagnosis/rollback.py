@@ -32,13 +32,15 @@ def finish_advice() -> str:
 def restoring_actions(facts: HostFacts) -> list[str]:
     """Describe the rollback of a host, except for starting etcd."""
     if facts.marker is None or facts.marker.found is None:
-        return []
-    baseline, actions = facts.marker.found, []
+        return []  # The marker with the host's original state is written before anything is changed.
+    baseline = facts.marker.found
+    actions = []
     if facts.enabled_since:
         actions.append(f"Disable {facts.unit.runtime.unit} again.")
     if facts.unit.forced:
         actions.append("Remove --force-new-cluster.")
     for path in baseline.changed_files(facts.conf):
+        # A file without a checksum did not exist before the recovery.
         actions.append(f"{'Restore' if baseline.checksums[path] else 'Remove'} {path}.")
     if facts.unit.probe_removed:
         actions.append("Restore the liveness probe in the manifest.")
@@ -49,11 +51,12 @@ def restoring_actions(facts: HostFacts) -> list[str]:
         actions.append("Remove the data that was restored from the snapshot.")
     if facts.moved_aside:
         actions.append("Move the data back." if baseline.data else "Move back what was moved aside.")
+        # Data that has appeared in its place comes from a join, unless it is the restored data that is removed above.
         if facts.has_data and not facts.restore:
             actions.append(f"Keep the data from the unfinished join in {ASIDE_PREFIX}{facts.marker.recovery}-after.")
     if facts.fence_lifted:
         actions.append("Restore the fence that was there before the recovery.")
-    if facts.unit.fenced and not baseline.fenced:
+    if facts.unit.fenced and not baseline.fenced:  # A fence from before this recovery is part of the original state.
         actions.append("Lift the fence.")
     return actions
 
@@ -67,22 +70,23 @@ def left_to_undo(marker: Marker, survey: Survey) -> list[str]:
 
     A stopped etcd does not count: without quorum, a pod waits minutes between restarts, whatever the recovery did.
     """
-    return [
-        facts.name
-        for facts in reached_hosts(survey)
-        if facts.marker and facts.marker.recovery == marker.recovery
-        if restoring_actions(facts)
-    ]
+    names = []
+    for facts in reached_hosts(survey):
+        is_marked = facts.marker is not None and facts.marker.recovery == marker.recovery
+        if is_marked and restoring_actions(facts):
+            names.append(facts.name)
+    return names
 
 
 def is_marker_lost(marker: Marker, survey: Survey) -> bool:
-    """Return whether the stopped survivor has lost this recovery's marker, so that its original state is unknown.
-
-    Markers are written before any host is changed, and removed last in an abort. So a missing marker is harmless if nothing
-    is left to undo: the run was interrupted at one of those two points. A host that was unreachable during an abort may also
-    come back later with its marker. The survivor is in its original state then, and if it is running, a fence may be lifted.
-    """
+    """Return whether the stopped survivor has lost this recovery's marker, so that its original state is unknown."""
     survivor = survey.get(marker.survivor)
-    if not isinstance(survivor, HostFacts) or survivor.marker is not None or survivor.processes:
+    if not isinstance(survivor, HostFacts) or survivor.marker is not None:
         return False
+    if survivor.processes:
+        # A host that was unreachable during an abort may come back later with its marker. The running survivor is in
+        # its original state then, and that host's fence may be lifted.
+        return False
+    # Markers are written before any host is changed, and removed last in an abort. If nothing is left to undo, the run
+    # was interrupted at one of those two points, and the missing marker is harmless.
     return bool(left_to_undo(marker, survey))

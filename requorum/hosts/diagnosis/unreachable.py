@@ -29,8 +29,15 @@ def reached_hosts(survey: Survey) -> list[HostFacts]:
 
 def known_members(reached: Sequence[HostFacts]) -> list[Member | DbMember]:
     """Return the entries of every member list that these hosts serve or have on disk."""
-    served = (m for f in reached if f.api.members for m in f.api.members.members)
-    return [*served, *(m for f in reached if f.data for m in (*f.data.members, *f.data.eventual_members))]
+    served: list[Member | DbMember] = []
+    on_disk: list[Member | DbMember] = []
+    for facts in reached:
+        if facts.api.members:
+            served += facts.api.members.members
+        if facts.data:
+            on_disk += facts.data.members
+            on_disk += facts.data.eventual_members
+    return served + on_disk
 
 
 def connection_problems(survey: Survey) -> list[Problem]:
@@ -43,7 +50,10 @@ def connection_problems(survey: Survey) -> list[Problem]:
 
 def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
     """Return which etcd URLs at these addresses accept connections, each with one such host; empty if none does."""
-    sources = {url: facts.name for facts in reversed(reached_hosts(survey)) for url in facts.listening_peer_urls}
+    sources: dict[str, str] = {}
+    for facts in reached_hosts(survey):
+        for url in facts.listening_peer_urls:
+            sources.setdefault(url, facts.name)
     urls = sorted(url for url in sources if urlsplit(url).hostname in addresses)
     return " ".join(f"{url} accepts connections from {sources[url]}." for url in urls)
 
@@ -58,53 +68,74 @@ def addresses_of_member(member: Member | DbMember) -> set[str]:
 
 def expected_host(member: Member | DbMember, inventory: Inventory) -> str:
     """Return the inventory host that a member's URLs point to; empty if there is none."""
-    return next(
-        (host.name for host in inventory.etcd.hosts if addresses_of_member(member) & {host.name, host.address}), ""
-    )
+    addresses = addresses_of_member(member)
+    for host in inventory.etcd.hosts:
+        if host.name in addresses or host.address in addresses:
+            return host.name
+    return ""
 
 
 def names_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
     """Return a host's name and address in the inventory, and the names that etcd's containers give to that address."""
-    own = inventory.host(name).address
-    defined = (pair for facts in reached_hosts(survey) for pair in facts.conf.hosts)
-    return {name, own, *(alias for alias, address in defined if address == own and own not in THIS_MACHINE)}
+    own_address = inventory.host(name).address
+    names = {name, own_address}
+    if own_address in THIS_MACHINE:
+        return names  # In a container, a name for the loopback address means that container and not this host.
+    for facts in reached_hosts(survey):
+        names.update(alias for alias, address in facts.conf.hosts if address == own_address)
+    return names
 
 
 def addresses_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
     """Return a host's names and addresses, from the inventory and from the member lists on the hosts' disks."""
-    found = names_of_host(name, inventory, survey)
+    addresses = names_of_host(name, inventory, survey)
     for facts in reached_hosts(survey):
-        for member in facts.data.members if facts.data else ():
-            if match_host_name(member.name, inventory.host_names) == name or addresses_of_member(member) & found:
-                found |= addresses_of_member(member)
-    return found
+        if facts.data is None:
+            continue
+        for member in facts.data.members:
+            # etcd may use another network than SSH does, so the member's name counts as well as a common address.
+            if match_host_name(member.name, inventory.host_names) == name or addresses_of_member(member) & addresses:
+                addresses |= addresses_of_member(member)
+    return addresses
 
 
 def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> dict[str, str]:
     """Return the URLs at which etcd on an unreachable host would listen, each with its host (empty if unknown).
 
     They combine the survivor's ports with the inventory's addresses, which may serve SSH only, and with the members'
-    addresses from before the forced start. An address that a reached host also has is left out, because a response
-    there proves nothing. The loopback address of a forwarded SSH port is an example. So is an address that a reached
-    host has left.
+    addresses from before the forced start.
     """
-    reached = reached_hosts(survey)
-    taken = {inventory.host(facts.name).address for facts in reached} | {"", *THIS_MACHINE}
-    taken |= {urlsplit(url).hostname or "" for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls)}
-    taken |= {address for facts in reached if facts.move for address in facts.move.former}
-    before = [url for line in (survivor.forced_by.members if survivor.forced_by else ()) for url in urls_of(line)]
-    hosts = {urlsplit(url).hostname or "": "" for url in before}
-    for name in (name for name, facts in survey.items() if isinstance(facts, UnreachableHost)):
-        hosts |= dict.fromkeys(
-            addresses_of_host(name, inventory, survey) - {name} | {inventory.host(name).address}, name
-        )
-    own_urls = map(urlsplit, (*survivor.conf.client_urls, *survivor.conf.peer_urls))
-    tcp_urls = [url for url in own_urls if url.scheme.startswith("http")]
-    return {
-        f"{url.scheme}://{f'[{address}]' if ':' in address else address}:{url.port}": hosts[address]
-        for address in sorted(hosts.keys() - taken)
-        for url in tcp_urls
-    }
+    host_by_address = {}
+    if survivor.forced_by:
+        for line in survivor.forced_by.members:
+            for url in urls_of(line):
+                host_by_address[urlsplit(url).hostname or ""] = ""
+    for name, facts in survey.items():
+        if isinstance(facts, UnreachableHost):
+            # The inventory's name may be a mere label. It is tried only if it is the host's address too.
+            for address in addresses_of_host(name, inventory, survey) - {name}:
+                host_by_address[address] = name
+            host_by_address[inventory.host(name).address] = name
+
+    own_urls = [urlsplit(url) for url in (*survivor.conf.client_urls, *survivor.conf.peer_urls)]
+    host_by_url = {}
+    for address in sorted(host_by_address.keys() - _inconclusive_addresses(inventory, survey)):
+        in_url = f"[{address}]" if ":" in address else address
+        for own in own_urls:
+            if own.scheme.startswith("http"):  # A Unix socket cannot be reached from another host.
+                host_by_url[f"{own.scheme}://{in_url}:{own.port}"] = host_by_address[address]
+    return host_by_url
+
+
+def _inconclusive_addresses(inventory: Inventory, survey: Survey) -> set[str]:
+    """Return the addresses at which a response says nothing about an unreachable host, because another may give it."""
+    addresses = {"", *THIS_MACHINE}  # A host behind a forwarded SSH port has a loopback address in the inventory.
+    for facts in reached_hosts(survey):
+        addresses.add(inventory.host(facts.name).address)
+        addresses.update(urlsplit(url).hostname or "" for url in (*facts.conf.peer_urls, *facts.conf.client_urls))
+        if facts.move:
+            addresses.update(facts.move.former)  # They may belong to any machine now.
+    return addresses
 
 
 def is_declared_lost(name: str, inventory: Inventory, survey: Survey, member: Member | DbMember | None = None) -> bool:
@@ -118,11 +149,18 @@ def is_declared_lost(name: str, inventory: Inventory, survey: Survey, member: Me
         return is_named and not shows_signs_of_life(name, member, survey)
     facts = survey[name]
     is_gone = inventory.consent.is_lost(name) or isinstance(facts, EmptiedHost)
-    if not is_gone or not isinstance(facts, UnreachableHost) or facts.alive:
+    if not is_gone:
         return False
+    if not isinstance(facts, UnreachableHost):
+        return False  # The host was surveyed, so its facts count rather than the declaration.
+    if facts.alive:
+        return False  # An SSH server responds, so the member may be running too.
     if isinstance(facts, EmptiedHost) and facts.may_be_restarting:
-        return True
-    addresses = addresses_of_host(name, inventory, survey) | (addresses_of_member(member) if member else set())
+        return True  # Each start without data opens etcd's ports for a moment, which would look like a live member.
+    # A member that still runs could keep the old cluster alive beside a forced one.
+    addresses = addresses_of_host(name, inventory, survey)
+    if member:
+        addresses |= addresses_of_member(member)
     return not is_listening(addresses, survey)
 
 
@@ -147,6 +185,7 @@ def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) ->
 def with_login_advice(problem: Problem, facts: UnreachableHost) -> Problem:
     """Add what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
     problem = replace(problem, remedy=as_sentence(facts.advice), evidence=Evidence.UNREACHABLE_HOST)
+    # Do not advise powering the host off if the fault is a jump host's or a mere setting, or if Requorum runs on it.
     if facts.jump or facts.is_local or facts.accepts_login:
         return problem
     if_broken = f"If the host is broken for good, power it off and {set_lost(facts.name)}."
@@ -158,7 +197,8 @@ def unreachable_member_problem(member: Member | DbMember, name: str, survey: Sur
     if isinstance(facts, UnreachableHost):
         return unreachable_host_problem(facts, addresses_of_member(member), survey)
     addresses = " or ".join(f"`address: {address}`" for address in sorted(addresses_of_member(member)))
-    word, listeners = name_for_flag(member, survey), describe_listeners(addresses_of_member(member), survey)
+    word = name_for_flag(member, survey)
+    listeners = describe_listeners(addresses_of_member(member), survey)
     summary = f"The host of member {member_name(member)} ({', '.join(member.peer_urls)}) is not in the inventory."
     remedy = lines(
         f"Add the host of {member_name(member)} to etcd.hosts in the inventory, with {addresses}.",

@@ -19,10 +19,11 @@ _SEARCHED = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/l
 
 def etcdctl(conf: EtcdConfig, arguments: str) -> str:
     """Return an etcdctl command for a member's own host as an indented line, with its endpoint and certificates."""
+    # A peer certificate is valid for client authentication, which a server certificate need not be.
     prefix = "peer-" if conf.get("peer-cert-file") else ""
     program = f"ETCDCTL_API=3 {_etcdctl_path(conf)}"
     path_of = conf.file
-    if conf.launch and conf.is_unpublished:
+    if conf.launch and conf.is_unpublished:  # The client port can be reached only inside the container.
         program = f"docker exec -e ETCDCTL_API=3 {shlex.quote(conf.launch.container)} etcdctl"
         path_of = conf.file_for_etcd
     options = {
@@ -37,8 +38,12 @@ def etcdctl(conf: EtcdConfig, arguments: str) -> str:
 
 def _etcdctl_path(conf: EtcdConfig) -> str:
     """Return how to call etcdctl: next to etcd, if that is in a directory that a shell does not search."""
-    directory = posixpath.dirname(conf.launch.executable) if conf.launch and not conf.launch.image else ""
-    return "etcdctl" if directory in ("", *_SEARCHED) else shlex.quote(f"{directory}/etcdctl")
+    if not conf.launch or conf.launch.image:
+        return "etcdctl"  # The path of etcd is unknown, or exists only in its image.
+    directory = posixpath.dirname(conf.launch.executable)
+    if not directory or directory in _SEARCHED:
+        return "etcdctl"
+    return shlex.quote(f"{directory}/etcdctl")
 
 
 def read_only_advice(mounts: Iterable[str]) -> str:
@@ -71,7 +76,8 @@ def salvage_command() -> str:
 
 def resume_command(restore: Restore) -> str:
     """Return the command that resumes a restore, as a line of its own."""
-    if asked := restore.replayed:
+    asked = restore.replayed
+    if asked:  # A replay has made the snapshot, so there is no file to name. The original options resume it.
         return command(invocation.command("recovery", restore=asked.restore, to_revision=asked.to_revision))
     return restore_command(restore.source)
 
