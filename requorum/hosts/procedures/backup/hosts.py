@@ -19,6 +19,7 @@ from shlex import join, quote
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
+from requorum.common.shell import call, shell_script
 from requorum.etcd.restore import Restore
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH, Marker
@@ -150,25 +151,8 @@ _READY = "ready "
 
 def holder_script(parent: PurePosixPath) -> str:
     """Return the script that creates the directory, prints its path, and removes it once standard input closes."""
-    return f"""parent={quote(str(parent))} created=()
-at=$parent; until [ -e "$at" ]; do created+=("$at"); at=$(dirname "$at"); done
-output=$(umask 022; mkdir -p "$parent" 2>&1) || {{ echo "$output"; exit; }}
-for old in "$parent"/{WORKSPACE_PREFIX}??????; do  # a new directory may not be locked yet
-  [ -d "$old" ] && [ ! -L "$old" ] && [ -n "$(find "$old" -maxdepth 0 -mmin +1)" ] &&
-    flock -n "$old/in-use" true && rm -rf --one-file-system -- "$old"
-done
-own=$(mktemp -d "$parent/{WORKSPACE_PREFIX}XXXXXX" 2>&1) || {{ echo "$own"; exit; }}
-remove() {{
-  exec 8>&-
-  rm -rf --one-file-system -- "$own"
-  [ ${{#created[@]}} = 0 ] || rmdir -- "${{created[@]}}"
-}} 2>/dev/null
-trap remove EXIT
-trap exit HUP INT TERM PIPE
-exec 8> "$own/in-use" && flock -n 8
-echo "{_READY}$own"
-cat > /dev/null
-"""
+    functions = shell_script("hosts/procedures/backup/workspace.sh")
+    return functions + call("hold_workspace", parent, WORKSPACE_PREFIX, _READY)
 
 
 @contextmanager

@@ -14,6 +14,7 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
@@ -25,17 +26,13 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
 from requorum.hosts.launchers.facts.runtime import TOOL
-from requorum.hosts.procedures.restore.changes import TAKE_TURN, at_stage, finish_staging
+from requorum.hosts.procedures.restore.changes import at_stage, define_staging
 from requorum.hosts.survey.comparisons.hashes import needs_test_key
 from requorum.remote import Remote
 from requorum.remote.probes.database import read_database
 from requorum.remote.recording import filtered, recorded_errors
-from requorum.remote.sync import SYNC_PROGRAM
 from requorum.remote.watch import with_watch
 from requorum.run.change import Shell, describe_failure
-
-_COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compacted' refusal || { cat refusal >&2; return 1; }"""
-"""Makes etcd record a compaction. Revision 1 has no history to lose."""
 
 _RAFT_SNAPSHOT = re.compile(r"^[0-9a-f]{16}-([0-9a-f]{16})\.snap$", re.MULTILINE)
 """Matches the file name of a Raft snapshot, and captures its index."""
@@ -47,14 +44,6 @@ _WRITE_TEST_KEY = f"! request put {_TEST_KEY} x || request del {_TEST_KEY}"
 _FORCE = "--force-new-cluster"
 
 _COPY_TITLE = "copy the data to the staging directory"
-
-FLUSH = f'{SYNC_PROGRAM} "$part"/member/snap/db "$part"/member/wal/*.wal'
-"""Writes the large files of the copy to the disk."""
-
-_IS_ALONE = """members=$(request member list) || return 1
-voters=$(($(grep -o '"ID":' <<< "$members" | wc -l) - $(grep -o '"isLearner":true' <<< "$members" | wc -l)))
-[ $voters = 1 ] || { echo "it lists $voters voters" >&2; return 1; }"""
-"""Succeeds once the forced etcd is the only voter. It reads no key, which a CORRUPT alarm would prevent."""
 
 
 @dataclass(frozen=True)
@@ -120,18 +109,18 @@ class StageBump(ScriptChange):
         """Return the first part of the change, which makes the copy."""
         return f"""{IS_RUNNING}
 ! etcd_lives || {{ echo "etcd is running, so its data was not copied" >&2; return 1; }}
-report={quote(self.report)}
-[ ! -e "$report" ] || {{ rm -f "$report" && sync "${{report%/*}}"; }} || return 1
+{call("remove_bump_report", self.report)} || return 1
 {self._copy_data()}"""
 
     def _copy_data(self) -> str:
         """Return shell code that replaces any earlier copy, and lists the Raft snapshots."""
-        return f"""{sandbox.STOP}
-scratch={quote(self.scratch)}
-clean && rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
-mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || return 1
-{sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part")}
-ls "$part/member/snap" || return 1"""
+        lines = [
+            sandbox.STOP,
+            assign(scratch=self.scratch) + "create_empty_bump_copy || return 1",
+            sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part"),
+            'ls "$part/member/snap" || return 1',
+        ]
+        return "\n".join(lines)
 
     @property
     def seconds(self) -> float:
@@ -162,12 +151,12 @@ ls "$part/member/snap" || return 1"""
         except DataError as error:
             raise sandbox.failure(f"The copy of the database cannot be bumped: {error}.") from None
         revision = max(db.revision, record.revision) + record.bump
-        query = _verify(revision)
+        query = call("verify_bumped_revision", revision) + " || return 1"
         if needs_test_key(self.version, db.size):
             query += f"\n{_WRITE_TEST_KEY}"
             self.test_keys.add(_TEST_KEY)
         parts = [
-            _require_flushed(db),
+            call("require_saved_revision", db.revision) + " || return 1",
             _write_marks(marks, revision),
             self._query_copy(db, query, flags),
             _complete_report(force, base, db.revision, revision) if force else "",
@@ -178,20 +167,22 @@ ls "$part/member/snap" || return 1"""
 
     def _finish(self) -> str:
         """Return shell code that saves the report of a forced copy, and marks the copy as staged."""
-        save_report = _save_report(self.report) if self.force else ""
-        return f"{save_report}\n{finish_staging(self.user)}"
+        finish = call("finish_staging", self.user)
+        if self.force is None:
+            return finish
+        return call("save_bump_report", self.report) + f" || return 1\n{finish}"
 
     def after(self, facts: HostFacts) -> HostFacts:
         facts = replace(facts, api=api_from_data(facts, alone=True)) if self.force else facts
         return at_stage(facts, self.staging, Stage.STAGED)
 
     def _force_copy(self, shell: Shell) -> None:
-        script = f"{self._in_sandbox(_IS_ALONE, _FORCE)}\n{finish_staging(self.user)}"
+        script = self._in_sandbox("require_single_voter", _FORCE) + "\n" + call("finish_staging", self.user)
         self._run(shell, "force a new cluster on the copy", script)
 
     def _prepare_copy(self, shell: Shell, db: Db, base: int, flags: str) -> tuple[Db, tuple[int, ...]]:
         """Let etcd apply the copy's WAL and record a compaction, and read the copy again. Raises DataError."""
-        query = _describe_writes(base, hashes=self.force.hashes) if self.force else _COMPACT
+        query = call("describe_writes_and_compact", base, self.force.hashes) if self.force else "record_compaction"
         script = f'{self._query_copy(db, query, flags)}\ncp "$scratch/answer" "$part/report"'
         self._run(shell, "apply the WAL to the copy, and record a compaction", script)
         result, marks = self._read_copy(shell)
@@ -210,8 +201,8 @@ ls "$part/member/snap" || return 1"""
 
     def _run(self, shell: Shell, title: str, body: str) -> str:
         """Run one part of the change, and return its output."""
-        paths = f"part={quote(self._path(Stage.PARTIAL))} staged={quote(self._path(Stage.STAGED))}"
-        script = f"{TOOL}\nset -o pipefail\n{paths}\n{TAKE_TURN}\nact() {{\n{body}\n}}\nact\n"
+        functions = define_staging(self.staging) + shell_script("hosts/procedures/bump/copy.sh")
+        script = f"{TOOL}\nset -o pipefail\n{functions}take_staging_turn\nact() {{\n{body}\n}}\nact\n"
         recorded = filtered(f"#: {title}\n{with_watch(script)}", recorded_errors)
         result = shell.run(recorded, seconds=self.seconds + 30, change=self.takes_host_lock)
         if result.exit != 0:
@@ -228,16 +219,17 @@ ls "$part/member/snap" || return 1"""
         """
         needs_login = has_auth or (self.force is not None and self.force.needs_login)
         tls_if = '[ -z "$etcd_login" ]' if needs_login else "false"
-        return f"""{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
-ask() {{{sandbox.CONNECT}
-{query}
-}}
-{sandbox.prepare(quote(self.scratch), quote(f"{self.snap_dir}/db"), self.version, self.loading)}
-{sandbox.keep('"$part"', self.name, self.client_urls)}
-{FLUSH} > /dev/null 2>&1 & flushing=$!  # Otherwise this would begin only after etcd has read the WAL.
-{sandbox.answer(f"--quota-backend-bytes=-1 --max-wals 0 {flags}", tls_if)}
-wait $flushing || {{ echo "the copy could not be written to the disk" >&2; return 1; }}
-rm -f "$part"/member/wal/*.tmp || return 1"""
+        queries = shell_script("hosts/procedures/bump/queries.sh")
+        lines = [
+            sandbox.SAME + sandbox.STOP + sandbox.INSIDE,
+            f"ask() {{{sandbox.CONNECT}\n{queries}{query}\n}}",
+            sandbox.prepare(quote(self.scratch), quote(f"{self.snap_dir}/db"), self.version, self.loading),
+            sandbox.keep('"$part"', self.name, self.client_urls),
+            "begin_bump_flush",
+            sandbox.answer(f"--quota-backend-bytes=-1 --max-wals 0 {flags}", tls_if),
+            "finish_bump_flush || return 1",
+        ]
+        return "\n".join(lines)
 
 
 def _take_snapshot(commit: int = 0, listing: str = "") -> str:
@@ -258,52 +250,11 @@ def revision_of_backup(shell: Shell, force: Force | None) -> int:
         return 0
 
 
-def _describe_writes(base: int, *, hashes: bool) -> str:
-    """Return the query that compacts, and prints the lines of a `ForcedCopy` about the writes after revision `base`."""
-    is_ahead = f'[ "$revision" -gt {base} ]'
-    # A hash is optional, because the keys are listed without it. The second is that of the current keys alone.
-    first_hash = f'! {is_ahead} || echo "base_hash $(request endpoint hashkv --rev={base})"'
-    second_hash = f'! {is_ahead} || echo "hash $(request compact "$revision" > /dev/null; request endpoint hashkv)"'
-    return rf"""echo "served $revision"
-if ! {is_ahead}; then :
-elif request get key --keys-only --rev={base} > /dev/null 2> refusal; then
-  exec 9< <(launch=exec; request watch --prefix --rev={base + 1} '' < /dev/null)
-  local watch=$!
-  sed "/\"mod_revision\":$revision[,}}]/q" <&9 | grep -o '"key":"[^"]*' | sed 's/.*"/written /' || return 1
-  kill $watch || return 1  # etcd would wait for it when it stops
-else grep -q 'has been compacted' refusal || {{ cat refusal >&2; return 1; }}
-fi
-{first_hash if hashes else ""}
-{_COMPACT}
-{second_hash if hashes else ""}"""
-
-
-def _require_flushed(db: Db) -> str:
-    """Return shell code that fails if the sandbox has served writes that it did not save in the database."""
-    return f"""served=$(sed -n 's/^served //p' "$part/report") && [ "${{served:-0}}" -le {db.revision} ] || {{
-  echo "The sandbox served revision $served, but saved only revision {db.revision}." >&2; return 1; }}"""
-
-
 def _complete_report(force: Force, base: int, saved: int, bumped: int) -> str:
-    lines = " ".join(map(quote, (f"backup {force.backup}", f"base {base}", f"saved {saved}", f"bumped {bumped}")))
-    return rf"""printf '%s\n' {lines} >> "$part/report" || return 1"""
-
-
-def _save_report(path: str) -> str:
-    return f"""report={quote(path)}
-install -m 0600 "$part/report" "$report" && sync "$report" "${{report%/*}}" || return 1"""
+    lines = (f"backup {force.backup}", f"base {base}", f"saved {saved}", f"bumped {bumped}")
+    return call("add_to_bump_report", *lines) + " || return 1"
 
 
 def _write_marks(offsets: tuple[int, ...], revision: int) -> str:
     value = base64.b64encode(revision.to_bytes(8, "big")).decode()
-    return f"""for at in {" ".join(map(str, offsets))}; do  # revision {revision}
-  printf %s {value} | base64 -d | dd of="$part/member/snap/db" seek=$at oflag=seek_bytes conv=notrunc status=none || return 1
-done"""
-
-
-def _verify(revision: int) -> str:
-    """Return the query that succeeds once etcd serves this revision and no older one, and has saved a Raft snapshot."""
-    return f"""[ "$revision" -ge {revision} ] || {{ echo "its revision is $revision instead of {revision}" >&2; return 1; }}
-! request get key --keys-only --rev={revision - 1} 2> refusal && grep -q 'has been compacted' refusal || {{
-  echo "it does not report revision {revision - 1} as compacted" >&2; return 1; }}
-until grep -q 'saved snapshot' log; do sleep 0.01; done  # the sandbox's time limit ends this"""
+    return call("write_compaction_marks", value, *offsets) + f" || return 1  # revision {revision}"

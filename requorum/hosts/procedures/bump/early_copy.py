@@ -14,6 +14,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar
 
+from requorum.common.shell import call, shell_script
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.backup import STAMP
@@ -25,7 +26,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
 from requorum.hosts.operations.etcd import commit_record
-from requorum.hosts.procedures.bump.changes import FLUSH, StageBump, revision_of_backup
+from requorum.hosts.procedures.bump.changes import StageBump, revision_of_backup
 from requorum.hosts.recovery.background import Background
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Remote, RemoteError, harmless
@@ -53,15 +54,14 @@ class BumpAlongside(StageBump):
     takes_host_lock: ClassVar[bool] = False
 
     def act(self) -> str:
-        segment = quote(self.commit.segment)
-        return f"""{STAMP}
-database={quote(f"{self.snap_dir}/db")}
-is_settled "$database" && before=$(stamp "$database") || {{ echo "etcd is writing to its database" >&2; return 1; }}
-{self._copy_data()}
-[ "$(stamp "$database")" = "$before" ] || {{ echo "etcd has written to its database" >&2; return 1; }}
-cd "$part/member/wal" && segments=(*.wal) || return 1
-[ "${{segments[@]: -1}}" = {segment} ] || {{ echo "etcd has begun another WAL segment" >&2; return 1; }}
-{self.commit.to(segment)}"""
+        lines = [
+            STAMP,
+            shell_script("hosts/procedures/bump/early_copy.sh"),
+            f"copy_for_bump() {{\n{self._copy_data()}\n}}",
+            call("copy_idle_member", f"{self.snap_dir}/db", self.commit.segment) + " || return 1",
+            self.commit.to(quote(self.commit.segment)),
+        ]
+        return "\n".join(lines)
 
     def bump(self, shell: Shell) -> int:
         """Make the copy, and return the revision of its database. Raises ChangeFailedError and RemoteError."""
@@ -75,7 +75,7 @@ cd "$part/member/wal" && segments=(*.wal) || return 1
         return super()._run(shell, title, f"scratch={quote(self.scratch)}\n{room}\n{body}")
 
     def _finish(self) -> str:
-        return FLUSH
+        return "flush_bump_copy"
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import LABELLED, UNFINISHED, ScriptChange, quote
 from requorum.hosts.diagnosis.preflight.certificate_contents import DEFAULT_KEY
 from requorum.hosts.facts.host import HostFacts
@@ -20,26 +20,14 @@ from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
 from requorum.hosts.facts.shell import IS_SIGNED
 
-ISSUED = rf"""
-issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)
-  local wanted serial found name=/CN=$1
-  [[ -n $1 && $1 != *[^[:alnum:].:_-]* ]] || name=/  # The database escapes other characters.
-  wanted=$(openssl req -noout -pubkey <<< "$2" 2>/dev/null) && [ -n "$wanted" ] || return 1
-  while read -r serial; do
-    found={ca.ISSUED}/$serial.pem
-    [ -s "$found" ] && [ "$(openssl x509 -noout -pubkey -in "$found" 2>/dev/null)" = "$wanted" ] || continue
-    openssl x509 -in "$found" && return
-  done < <(awk -F'\t' -v name="$name" '$1 == "V" && index($6, name) {{print $4}}' {ca.DATABASE})
-  return 1
-}}
-"""
+_CA_RECORDS = assign(ca_database=ca.DATABASE, ca_issued_directory=ca.ISSUED)
+ISSUED = _CA_RECORDS + shell_script("hosts/procedures/certificates/issued.sh")
 """Defines the shell function `issued NAME REQUEST`, which prints PEM. Only the CA's database says what has been signed."""
 
 _OPTIONAL_SUBJECT = "".join(f"{part} = optional\n" for part in ("C", "ST", "L", "O", "OU", "CN"))
 """A policy of `openssl ca` that accepts a subject without a common name."""
 
-_FREE_KIB = 1024
-"""The free space required before signing. openssl rewrites its database without noticing a full disk."""
+_REQUEST = shell_script("hosts/procedures/certificates/request.sh")
 
 SIGNED = "/run/requorum-certificates"
 """Where a CA without a database leaves what it has signed. A reboot clears it."""
@@ -56,6 +44,17 @@ def _alternative_names(names: tuple[str, ...]) -> str:
 def _describe_subject(common_name: str, names: tuple[str, ...]) -> str:
     subject = f"CN={common_name}" if common_name else "no CN"
     return f"{subject}, {','.join(names)}" if names else subject
+
+
+def _installation_variables(aside: str) -> str:
+    """Return the shell variables that an installation and its rollback share."""
+    return assign(
+        requests_folder=FOLDER,
+        originals_folder=aside,
+        targets_file=TARGETS,
+        placed_note=PLACED,
+        unfinished_glob=UNFINISHED,
+    )
 
 
 @dataclass(frozen=True)
@@ -77,6 +76,7 @@ class MakeRequest(ScriptChange):
             key = f"ec -pkeyopt ec_paramgen_curve:{key.removeprefix('ec:')} -pkeyopt ec_param_enc:named_curve"
         subject = ""
         for name, value in self.subject or [("CN", self.common_name)]:
+            # openssl would take these characters for separators.
             subject += f"/{name}=" + re.sub(r"[/+\\]", r"\\\g<0>", value)
         return f"-newkey {key} -subj {quote(subject)} -utf8"
 
@@ -96,20 +96,11 @@ class MakeRequest(ScriptChange):
         )
 
     def test(self) -> str:
-        at = f"{FOLDER}/{self.kind}"
-        return f"""[ "$(cat {at}.cnf 2>/dev/null)" = {quote(self._config.rstrip())} ] &&
-  public=$(openssl pkey -in {at}.key -pubout 2>/dev/null) && [ -n "$public" ] &&
-  [ "$public" = "$(openssl req -in {at}.csr -noout -pubkey 2>/dev/null)" ]"""
+        return _REQUEST + call("has_signing_request", f"{FOLDER}/{self.kind}", self._config.rstrip())
 
     def act(self) -> str:
-        at, new = f"{FOLDER}/{self.kind}", f"{FOLDER}/new"
-        return f"""umask 077
-mkdir -p {FOLDER} && chmod 0700 {FOLDER} && rm -f {PLACED} {at}.* {new}.* || return 1
-printf %s {quote(self._config)} > {new}.cnf || return 1
-output=$(openssl req -new {self._options} -sha256 -nodes -batch -config {new}.cnf -keyout {new}.key -out {new}.csr 2>&1) || {{
-  rm -f {new}.*; printf '%s\\n' "$output" | grep -v '^[.+*-]*$' >&2; return 1; }}
-sync {new}.key {new}.csr {new}.cnf && mv -fT {new}.key {at}.key && mv -fT {new}.cnf {at}.cnf &&
-  mv -fT {new}.csr {at}.csr && sync {FOLDER}"""
+        options = shlex.split(self._options)
+        return _REQUEST + call("make_signing_request", FOLDER, self.kind, PLACED, self._config, *options)
 
     def after(self, facts: HostFacts) -> HostFacts:
         others = tuple(request for request in facts.issuing.requests if request[0] != self.kind)
@@ -141,10 +132,6 @@ class SignRequest(ScriptChange):
             additions += f"\n[{ca.NAME}]\npolicy = without_name\n[without_name]\n{_OPTIONAL_SUBJECT}"
         return additions
 
-    @property
-    def _issued(self) -> str:
-        return f"issued {quote(self.common_name)} {quote(self.request)}"
-
     def describe(self) -> str:
         return (
             f"openssl ca -name {ca.NAME} -config {ca.CONFIG} -extensions {ca.SECTIONS[self.kind]} -batch    "
@@ -152,56 +139,21 @@ class SignRequest(ScriptChange):
         )
 
     def test(self) -> str:
-        return f"{ISSUED}\n{self._issued} > /dev/null 2>&1"
+        return ISSUED + call("issued", self.common_name, self.request) + " > /dev/null 2>&1"
 
     def act(self) -> str:
-        return f"""umask 077
-for file in {ca.SERIAL} {ca.DATABASE}; do
-  [ -e $file ] || {{ [ -e $file.old ] && [ -s $file.new ] && mv -T $file.new $file; }} || {{
-    echo "$file is missing, and no interrupted openssl has left a replacement" >&2; return 1; }}
-done
-! {self._issued} > /dev/null 2>&1 || return 0
-room=$(df -Pk {ca.FOLDER} | awk 'NR == 2 {{print $4}}')
-[ "$room" -ge {_FREE_KIB} ] || {{ echo "{ca.FOLDER} has $room KiB free and needs {_FREE_KIB} KiB" >&2; return 1; }}
-used() {{
-  [ -e {ca.ISSUED}/$1.pem ] || awk -F'\\t' -v serial="$1" '$4 == serial {{found = 1}} END {{exit !found}}' {ca.DATABASE}
-}}
-first=$(head -n 1 {ca.SERIAL}) serial=${{first^^}}
-[[ $serial =~ ^([0-9A-F]{{2}})+$ ]] || {{ echo "expected a serial in {ca.SERIAL}, found $first" >&2; return 1; }}
-while used "$serial"; do
-  [ ${{#serial}} -le 14 ] || {{ echo "Serial $serial is already used. Write an unused one to {ca.SERIAL}." >&2; return 1; }}
-  serial=$(printf %X $((16#$serial + 1)))
-  [ $((${{#serial}} % 2)) -eq 0 ] || serial=0$serial
-done
-owner=$(stat -c %u:%g {ca.DATABASE}) && mode=$(stat -c %a {ca.DATABASE}) || return 1
-if [ "$serial" != "$first" ]; then
-  printf '%s\\n' "$serial" > {ca.SERIAL}.requorum && chown --reference={ca.SERIAL} {ca.SERIAL}.requorum &&
-    chmod --reference={ca.SERIAL} {ca.SERIAL}.requorum && sync {ca.SERIAL}.requorum &&
-    mv -fT {ca.SERIAL}.requorum {ca.SERIAL} || return 1
-fi
-work=$(mktemp -d) || return 1
-printf %s {quote(self.request)} > "$work/request"
-{{ cat {ca.CONFIG} && printf %s {quote(self._additions)}; }} > "$work/config" || {{ rm -rf "$work"; return 1; }}
-SAN={quote(",".join(self.names))} openssl ca -name {ca.NAME} -config "$work/config" -extensions {ca.SECTIONS[self.kind]} -batch \
-  -preserveDN -in "$work/request" -out "$work/certificate" > "$work/output" 2>&1
-code=$?
-for file in {ca.SERIAL} {ca.DATABASE} {ca.DATABASE}.attr; do
-  [ ! -e $file ] || {{ chown $owner $file && chmod $mode $file; }}
-done
-[ $code -eq 0 ] || {{ tail -n 20 "$work/output" >&2; rm -rf "$work"; return 1; }}
-rm -rf "$work"
-sync {ca.SERIAL} {ca.DATABASE} {ca.ISSUED}/* {ca.ISSUED} {ca.FOLDER} || return 1
-cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {{
-  echo "{ca.DATABASE} has lost entries. Compare it with {ca.DATABASE}.old, and restore that file." >&2; return 1; }}"""
+        # `test` has run before, and has defined what is in `ISSUED`.
+        names = ",".join(self.names)
+        return (
+            assign(ca_name=ca.NAME, ca_directory=ca.FOLDER, ca_config=ca.CONFIG, ca_serial_file=ca.SERIAL)
+            + shell_script("hosts/procedures/certificates/sign_with_database.sh")
+            + call("sign_with_database", self.common_name, self.request, names, ca.SECTIONS[self.kind], self._additions)
+        )
 
 
 @dataclass(frozen=True)
 class SignWithKey(ScriptChange):
-    """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change.
-
-    `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate before release 3.4.
-    The CAs of old kubeadm releases have no key identifier, and OpenSSL 3 fails if the extensions ask it to copy one.
-    """
+    """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change."""
 
     key: str
     """The path of the CA's key."""
@@ -234,19 +186,8 @@ class SignWithKey(ScriptChange):
         return f"[ -s {signed_path(self.request)} ]"
 
     def act(self) -> str:
-        return f"""mkdir -p {SIGNED} && work=$(mktemp -d {SIGNED}/work.XXXXXX) || return 1
-(
-  cd "$work" && : > index && printf %s {quote(self._config)} > config && printf %s {quote(self.request)} > request &&
-    echo "4$(openssl rand -hex 8 | cut -c 2-)" > serial && printf %s {quote(self.certificate)} > issuer &&
-    {{ openssl x509 -in issuer -noout -text | grep -q 'Subject Key Identifier' || sed -i /^authorityKey/d config; }} &&
-    openssl ca -config config -cert issuer -keyfile {quote(self.key)} -passin pass: -batch -notext -preserveDN -days 365 \
-      -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" -in request -out certificate &&
-    mv -fT certificate {signed_path(self.request)}
-) > "$work/output" 2>&1
-code=$?
-[ $code -eq 0 ] || tail -n 20 "$work/output" >&2
-rm -rf "$work"
-return $code"""
+        sign = call("sign_with_key", self.key, self.certificate, self._config, self.request, signed_path(self.request))
+        return shell_script("hosts/procedures/certificates/sign_with_key.sh") + sign
 
 
 @dataclass(frozen=True)
@@ -276,24 +217,27 @@ class InstallCertificates(ScriptChange):
         return f"[ -e {PLACED} ]"
 
     def act(self) -> str:
-        def for_each(function: str, rows: Iterable[tuple[str, str]]) -> str:
-            return "\n".join(f"{function} {shlex.join(row)} || return 1" for row in rows)
+        def for_each(function: str, rows: Iterable[tuple[str, str]]) -> list[str]:
+            return [f"{call(function, *row)} || return 1" for row in rows]
 
         access = {path: "keep" if path in self.keeps_access else "restrict" for _, path in self.files}
-        return f"""umask 077{IS_SIGNED}
-is_labelled() {{ {LABELLED}; }}
-set -- {shlex.join([FOLDER, self.aside, self.owner, UNFINISHED])}
-{shell_script("hosts/procedures/certificates/install.sh")}
-{for_each("verify", self.proofs)}
-rm -f {FOLDER}/staged-* {TARGETS}.new
-{for_each("stage", self.files)}
-{for_each("verify_staged", self.files)}
-{for_each(f">> {TARGETS}.new print_target", self.files)}
-# Keep the entries of an interrupted attempt: an abort must also roll back the files that it installed.
-[ ! -e {TARGETS} ] || sort -u -k 3 -o {TARGETS}.new {TARGETS}.new {TARGETS} || return 1
-sync {TARGETS}.new && mv -fT {TARGETS}.new {TARGETS} && sync {FOLDER} || return 1
-{for_each("put", access.items())}
-touch {PLACED} && sync {FOLDER}"""
+        lines = [
+            "umask 077",
+            IS_SIGNED,
+            f"certificates_have_labels() {{ {LABELLED}; }}",
+            _installation_variables(self.aside) + assign(certificates_owner=self.owner),
+            shell_script("hosts/procedures/certificates/install.sh"),
+            *for_each("verify_new_certificate", self.proofs),
+            "remove_staged_tls_files",
+            *for_each("stage_tls_file", self.files),
+            *for_each("verify_staged_tls_file", self.files),
+            # An abort must know every path before the first one is replaced.
+            *for_each("add_tls_target", self.files),
+            "save_tls_targets || return 1",
+            *for_each("install_tls_file", access.items()),
+            "mark_certificates_placed",
+        ]
+        return "\n".join(lines)
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, issuing=replace(facts.issuing, placed=True))
@@ -312,21 +256,8 @@ class RestoreCertificates(ScriptChange):
         return f"[ ! -e {TARGETS} ]"
 
     def act(self) -> str:
-        return f"""aside={quote(self.aside)}
-while read -r sum name path; do
-  to=$path
-  if [ -L "$to" ] && [ -f "$to" ]; then to=$(readlink -f "$to"); fi
-  rm -f "$to"{UNFINISHED}  # a second copy of the key, if a kill left it
-  if [ -e "$aside$to" ]; then
-    cp -a -T "$aside$to" "$to.requorum.back" && sync "$to.requorum.back" && mv -fT "$to.requorum.back" "$to" || return 1
-  elif [ -e "$to" ]; then
-    [ "$(sha256sum < "$to" | head -c 64)" = "$sum" ] || {{
-      echo "$to has changed since it was installed, so it is kept" >&2; continue; }}
-    rm -f "$to" || return 1
-  fi
-  [ ! -d "$(dirname "$to")" ] || sync "$(dirname "$to")" || return 1
-done < {TARGETS}
-rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACED} && sync {FOLDER}"""
+        functions = shell_script("hosts/procedures/certificates/roll_back.sh")
+        return _installation_variables(self.aside) + functions + "roll_back_certificates"
 
 
 @dataclass(frozen=True)

@@ -1,9 +1,25 @@
 # shellcheck shell=bash
-# Print the first certificate of each PEM file in the given directories: one line with its base64 and the file's path.
+# Print the first certificate of each PEM file: one line with its base64 and the file's path.
 # A private key in the same file is never printed.
-find -L "$@" -maxdepth 1 -type f -readable \( -name '*.crt' -o -name '*.pem' -o -name '*.cert' -o -name '*.cer' \) -exec awk '
-  FNR == 1 { inside = 0; printed = 0 }
-  /^-----BEGIN / { inside = /BEGIN CERTIFICATE-----/; encoded = ""; next }
-  /^-----END / { if (inside && !printed++) print encoded, FILENAME; inside = 0 }
-  inside { gsub(/[ \t\r]/, ""); encoded = encoded $0 }
+# Arguments: DIRECTORY...
+find -L "$@" -maxdepth 1 -type f -readable \
+    \( -name '*.crt' -o -name '*.pem' -o -name '*.cert' -o -name '*.cer' \) -exec awk '
+    # Another file begins.
+    FNR == 1 {
+        in_certificate = 0
+        certificates = 0
+    }
+    /^-----BEGIN / {
+        in_certificate = /BEGIN CERTIFICATE-----/
+        encoded = ""
+        next
+    }
+    /^-----END / {
+        if (in_certificate && ++certificates == 1) print encoded, FILENAME
+        in_certificate = 0
+    }
+    in_certificate {
+        gsub(/[ \t\r]/, "")
+        encoded = encoded $0
+    }
 ' {} +

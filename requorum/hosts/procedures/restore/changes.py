@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, replace
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
@@ -22,20 +23,6 @@ from requorum.remote.sync import SYNC_PROGRAM
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
 
-_OWNER = """
-owner_for() {  # prints UID:GID for etcd's files in directory $1: those of user $2, or else of the directory's owner
-  local uid
-  if [ -n "$2" ] && uid=$(id -u "$2" 2>/dev/null) && [ "$uid" != "$(stat -L -c %u "$1")" ]; then echo "$uid:$(id -g "$2")"
-  elif [[ -z $uid && $2 =~ ^[0-9]+$ ]]; then echo "$2:$(stat -L -c %g "$1")"
-  else stat -L -c %u:%g "$1"; fi
-}
-"""
-
-TAKE_TURN = """exec {turn}< "${part%/*}" && flock "$turn" 2>/dev/null"""
-"""Shell: waits for a command that an earlier run has left working on `$part`. In the background it has no host lock."""
-
-_DATABASE_STATE = """database_state() { stat -c '%s %y' "$1/member/snap/db"; }  # every start of etcd changes it"""
-
 
 def _path(staging: str, stage: Stage) -> str:
     return quote(f"{staging}.{stage.value}")
@@ -49,12 +36,19 @@ def at_stage(facts: HostFacts, staging: str, stage: Stage | None) -> HostFacts:
     return replace(facts, machine=replace(facts.machine, data_entries=entries))
 
 
-def finish_staging(user: str) -> str:
-    """Return shell code that gives `$part` etcd's owner, mode and SELinux label, syncs it, and renames it to `$staged`."""
-    return f"""{_OWNER}data=${{part%/*}}
-chown -R "$(owner_for "$data" {quote(user)})" "$part" && chmod -R u+rwX,go= "$part" || return 1
-if {LABELLED}; then chcon -R --reference="$data/." "$part"; fi
-find "$part" -exec {SYNC_PROGRAM} {{}} + && mv -T "$part" "$staged" && sync "$data\""""
+def define_staging(staging: str) -> str:
+    """Return the functions of `staging.sh`, and set `$part`, `$staged` and `$installed` to the paths of those stages."""
+    paths = assign(
+        part=f"{staging}.{Stage.PARTIAL.value}",
+        staged=f"{staging}.{Stage.STAGED.value}",
+        installed=f"{staging}.{Stage.INSTALLED.value}",
+    )
+    return (
+        paths
+        + f"staging_flush_command=({SYNC_PROGRAM})\n"
+        + f"staging_has_labels() {{ {LABELLED}; }}\n"
+        + shell_script("hosts/procedures/restore/staging.sh")
+    )
 
 
 @dataclass(frozen=True)
@@ -104,16 +98,13 @@ class StageRestore(ScriptChange):
   [ "$(cat {_path(self.staging, Stage.STAGED)}/options 2>/dev/null)" = {quote(self._options())} ]"""
 
     def act(self) -> str:
-        return f"""{_DATABASE_STATE}
-{define_restore(self.version)}
-part={_path(self.staging, Stage.PARTIAL)} staged={_path(self.staging, Stage.STAGED)}
-rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
-output=$(rq_watch_size "Restore the snapshot" {self.size} "$part/member/snap" \\
-  restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
-  printf '%s\\n' "$output" | grep -E '^(Error|panic)' >&2 || printf '%s\\n' "$output" | tail -n 5 >&2
-  rm -rf "$part"; return 1; }}
-database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options())} > "$part/options" || return 1
-{finish_staging(self.user)}"""
+        options = self._options()
+        return (
+            f"{define_restore(self.version)}\n"
+            + define_staging(self.staging)
+            + shell_script("hosts/procedures/restore/stage.sh")
+            + call("stage_restored_data", self.snapshot, self.size, self.user, options, *shlex.split(options))
+        )
 
     def after(self, facts: HostFacts) -> HostFacts:
         return at_stage(facts, self.staging, Stage.STAGED)
@@ -145,23 +136,13 @@ class InstallRestored(ScriptChange):
   {{ [ -d {installed} ] && [ ! -e {installed}/member ] && [ -f {data}/member/snap/db ]{wal}; }}"""
 
     def act(self) -> str:
-        return f"""{IS_RUNNING}{MOVE_FUNCTIONS}
-staged={_path(self.staging, Stage.STAGED)} installed={_path(self.staging, Stage.INSTALLED)} wal={quote(self.wal_dir)}
-data=${{staged%/*}}
-! etcd_lives || {{ echo "etcd is running, so its data was not replaced" >&2; return 1; }}
-if [ ! -d "$installed" ]; then
-  [ -d "$staged/member" ] || {{ echo "$staged does not contain the restored data" >&2; return 1; }}
-  left=$(contents "$data" -name member; [ ! -d "$wal" ] || contents "$wal")
-  [ -z "$left" ] || {{ echo "The old data has not been moved aside:" $left >&2; return 1; }}
-  mv -T "$staged" "$installed" && sync "$data" || return 1
-fi
-[ ! -e "$installed/member" ] || {{ mv -nT "$installed/member" "$data/member" && sync "$installed" "$data"; }} || return 1
-[ -f "$data/member/snap/db" ] || {{ echo "The restored data is gone from $data. Remove $installed, and rerun." >&2; return 1; }}
-[ -n "$wal" ] && [ -d "$data/member/wal" ] || return 0
-mkdir -p "$(dirname "$wal")" && mkdir_like "$data/member/wal" "$wal" || return 1
-rm -rf "$data/member/wal/requorum.tmp" && contents "$data/member/wal" -print0 | move_into "$wal" || return 1
-if {LABELLED}; then chcon --reference="$wal/." "$wal"/*.wal; fi
-sync "$wal" && rmdir "$data/member/wal" && sync "$data/member\""""
+        return (
+            IS_RUNNING
+            + MOVE_FUNCTIONS
+            + define_staging(self.staging)
+            + shell_script("hosts/procedures/restore/install.sh")
+            + call("install_restored_data", self.wal_dir)
+        )
 
     def after(self, facts: HostFacts) -> HostFacts:
         facts = at_stage(facts, self.staging, Stage.INSTALLED)
@@ -230,29 +211,13 @@ class DiscardRestored(RemoveStaging):
         return f"rm -r {quote(self.staging)}.*    (and the restored data, if it is in place and unused)"
 
     def act(self) -> str:
-        return f"""{IS_RUNNING}{MOVE_FUNCTIONS}{_DATABASE_STATE}
-part={_path(self.staging, Stage.PARTIAL)} installed={_path(self.staging, Stage.INSTALLED)} wal={quote(self.wal_dir)}
-staged={_path(self.staging, Stage.STAGED)} data=${{part%/*}}
-[ ! -e {_path(self.staging, Stage.STARTED)} ] || {{ echo "The restored cluster has been started." >&2; return 1; }}
-[ ! -d "$part" ] || {{ {TAKE_TURN}; }}
-rm -rf "$part" || return 1
-if [ -d "$installed" ]; then
-  ! etcd_lives || {{ echo "etcd is running, so the restored data was not removed" >&2; return 1; }}
-  if [ ! -e "$installed/member" ] && [ -e "$data/member" ]; then
-    [ "$(database_state "$data")" = "$(cat "$installed/database")" ] || {{
-      echo "etcd has run on the restored data in $data, so it was not removed. Finish the restore." >&2; return 1; }}
-    # Reverse the installation first, so that a resumed restore finds complete data wherever this is interrupted.
-    if [ -d "$wal" ]; then
-      mkdir_like "$data/member" "$data/member/wal" && rm -rf "$wal/requorum.tmp" || return 1
-      find "$wal/" -maxdepth 1 -name '*.wal' -print0 | move_into "$data/member/wal" || return 1
-    fi
-    mv -T "$data/member" "$installed/member" || return 1
-  fi
-  mv -T "$installed" "$part" || return 1
-elif [ -d "$staged" ]; then
-  mv -T "$staged" "$part" || return 1
-fi
-sync "$data" && rm -rf "$part\""""
+        return (
+            IS_RUNNING
+            + MOVE_FUNCTIONS
+            + define_staging(self.staging)
+            + shell_script("hosts/procedures/restore/discard.sh")
+            + call("discard_restored_data", f"{self.staging}.{Stage.STARTED.value}", self.wal_dir)
+        )
 
 
 @dataclass(frozen=True)

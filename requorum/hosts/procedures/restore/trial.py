@@ -15,6 +15,7 @@ from pathlib import PurePosixPath
 from shlex import quote
 
 from requorum.common.problems import Problem
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.changes import sandbox, sandbox_restore
 from requorum.hosts.changes.backup import DIGEST
@@ -69,18 +70,19 @@ class Upload:
 
     @property
     def _preamble(self) -> str:
-        return f"""set -o pipefail
-{DIGEST}
-directory={quote(str(self.directory))} file={quote(str(self.path))} expected={self.snapshot.sha256}"""
+        variables = assign(
+            upload_directory=self.directory,
+            upload_file=self.path,
+            upload_sha256=self.snapshot.sha256,
+            upload_size=self.snapshot.size,
+        )
+        return f"{DIGEST}\n{variables}" + shell_script("hosts/procedures/restore/upload.sh")
 
     def inspect(self) -> Destination:
         """Read the state of the backup directory. Raises SnapshotError and RemoteError."""
         script = f"""#: look for the snapshot, and measure the free space for it
 {self._preamble}{MEASURE}
-there=0 left=0
-[ ! -f "$file" ] || [ "$(rq_watch_read "Verify the snapshot" {self.snapshot.size} digest < "$file")" != $expected ] || there=1
-[ ! -f "$file.part" ] || left=$(stat -c %s "$file.part")
-measure "$directory" && echo $there $((free + left)) $inodes $missing $total $memory"""
+inspect_upload_destination"""
         result = self.remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
@@ -99,18 +101,11 @@ measure "$directory" && echo $there $((free + left)) $inodes $missing $total $me
 
     def _receive(self, source: str) -> str:
         """Write the file from a path on the host, or else from the control node. Return the error; empty on success."""
+        command = call("receive_upload", source)
         # Every run hashes a file that it finds, and sends a damaged one again. Only a replay's result has no other copy.
-        sync = ' && sync "$file" "$directory"' if self.snapshot.replayed else ""
-        script = harmless(f"""#: write the snapshot, verify it, and give it its name
-{self._preamble}
-trap 'rm -f "$file.part"' EXIT
-trap 'exit 1' HUP INT TERM PIPE
-mkdir -p "$directory" && rm -f "$file.part" || exit 1
-receive() {{ tee "$file.part" {f"< {quote(source)} " if source else ""}| digest; }}
-found=$(umask 077; rq_watch_size "Upload the snapshot" {self.snapshot.size} "$file.part" receive) || exit 1
-[ "$found" = $expected ] || {{
-  echo "expected the SHA-256 $expected, found $found in $(stat -c %s "$file.part") bytes" >&2; exit 1; }}
-mv -fT "$file.part" "$file"{sync}""")
+        if self.snapshot.replayed:
+            command += " && " + call("sync", self.path, self.directory)
+        script = harmless(f"#: write the snapshot, verify it, and give it its name\n{self._preamble}{command}")
         try:
             with open(self.snapshot.local_path, "rb") as file:
                 result = self.remote.run(script, seconds=STALL_SECONDS, file=None if source else file)
@@ -254,11 +249,7 @@ def trial_script(snapshot: Snapshot, path: str, scratch: str, data_dir: str, ver
     That file is only read. etcd runs in `scratch` as the owner of `data_dir`, or as root if that does not exist. It gets
     `loading` extra seconds to load the database.
     """
-    query = f"""for try in 1 2 3; do  # at the snapshot's revision, because leases may already be expiring
-  ctl get '' --from-key --keys-only --limit=1 --rev={snapshot.revision} -w json && return
-  ctl alarm disarm > /dev/null  # a stored CORRUPT alarm blocks reads; a restore disarms it too
-done
-return 1"""
+    query = shell_script("hosts/procedures/restore/count_keys.sh") + call("count_restored_keys", snapshot.revision)
     title = "Restore the snapshot in a sandbox"
     return f"""#: restore the snapshot in a sandbox, start etcd on it, and remove it
 {WATCH}

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from requorum.common.shell import call, shell_script
 from requorum.common.threads import read_each
 from requorum.etcd.storage.data_dir import Trial
 from requorum.etcd.versions import release_of, shown
@@ -22,9 +23,6 @@ from requorum.hosts.survey.surveyor import Surveyor
 from requorum.offline.logs.errors import parse_copy_crash
 from requorum.remote import RemoteError, Result
 from requorum.remote.watch import with_watch
-
-_HAS_LOADED = "ready to serve client requests|publish error|failed to publish"
-"""The copy is not forced, because that can fail on sound data. Without its peers, it gives up publishing after 5 s."""
 
 
 def try_copies(surveyor: Surveyor, members: Sequence[HostFacts]) -> dict[str, HostFacts]:
@@ -66,30 +64,31 @@ def _try_copy(surveyor: Surveyor, facts: HostFacts) -> Trial:
 
 
 def _copy_data(facts: HostFacts) -> str:
-    snap, wal = quote(facts.conf.snap_dir), quote(facts.conf.wal_dir)
-    stamps = f"$(stat -Lc '%n %s %y' {snap}/db {wal}/*.wal)"
-    return f"""{sandbox.require_room(f"$(du -scbL {snap} {wal} | tail -n 1 | cut -f 1)", database_bytes(facts))}
-for attempt in 1 2 3 4; do
-  [ $attempt -lt 4 ] || {{ echo "etcd kept changing its files while they were copied" >&2; return 1; }}
-  before={stamps}
-  {sandbox.copy(snap, wal)}
-  [ "$before" != "{stamps}" ] || break
-done"""
+    """Return shell code that fills the sandbox with a copy of the member's data, if the host has room for it."""
+    snap = quote(facts.conf.snap_dir)
+    wal = quote(facts.conf.wal_dir)
+    lines = [
+        sandbox.require_room(f"$(du -scbL {snap} {wal} | tail -n 1 | cut -f 1)", database_bytes(facts)),
+        f"copy_for_trial() {{\n{sandbox.copy(snap, wal)}\n}}",
+        call("copy_unchanging_data", facts.conf.snap_dir, facts.conf.wal_dir) + " || return 1",
+    ]
+    return "\n".join(lines)
 
 
 def _script(facts: HostFacts, directory: str, fill: str) -> str:
     """Return the script that starts etcd on what `fill` leaves in the sandbox. It removes the directories that it creates."""
     # Hosts may share the directory. A recovery refuses that, but only after this trial.
-    scratch, owner = quote(f"{directory}/etcd-scratch-trial-{facts.name}"), quote(f"{facts.conf.data_dir}/.")
-    return with_watch(f"""{TOOL}{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
-ask() {{ until grep -qE '{_HAS_LOADED}' log; do sleep 0.05; done; }}
-try_copy() (
-{sandbox.prepare(scratch, owner, facts.machine.etcd_version, seconds_to_load(facts))}
-{fill}
-{sandbox.answer("--force-new-cluster=false", syncs=False)}
-)
-created=() at={quote(directory)}
-until [ -e "$at" ]; do created+=("$at") at=$(dirname "$at"); done
-try_copy; code=$?
-rmdir "${{created[@]}}" 2> /dev/null
-exit $code""")
+    scratch = quote(f"{directory}/etcd-scratch-trial-{facts.name}")
+    owner = quote(f"{facts.conf.data_dir}/.")
+    lines = [
+        TOOL + sandbox.SAME + sandbox.STOP + sandbox.INSIDE,
+        shell_script("hosts/procedures/start/trial.sh"),
+        # This is a subshell, so that the sandbox is removed before the directories above it.
+        "try_copy() (",
+        sandbox.prepare(scratch, owner, facts.machine.etcd_version, seconds_to_load(facts)),
+        fill,
+        sandbox.answer("--force-new-cluster=false", syncs=False),
+        ")",
+        call("run_start_trial", directory),
+    ]
+    return with_watch("\n".join(lines))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import SUMS
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import ScriptChange, quote
@@ -25,68 +26,20 @@ UNUSABLE = "unusable"
 UNREAD = "unread"
 """The file that says why a list of keys is missing."""
 
-_ASK = f"""
-ask() {{
-  local tls=() login=$etcd_login
-  [[ $endpoint != https:* ]] ||
-    login= tls=(--ca-file={sandbox.CERTIFICATE} --cert-file={sandbox.CERTIFICATE} --key-file={sandbox.KEY})
-  ctl2() {{
-    ETCDCTL_API=2 ETCDCTL_USERNAME=$login "$etcdctl" --no-sync --endpoints="$endpoint" "${{tls[@]}}" \
-      --timeout="${{limit}}s" --total-timeout="${{limit}}s" "$@"  # the default of 5 s is too short for a large store
-  }}
-{READ2}
-  local got
-  until got=$(read2 2>&1); do  # ends with the sandbox at the latest
-    [[ $got != *"{DENIED}"* ]] || {{ echo "$got" >&2; return 1; }}
-    sleep 0.05
-  done
-  printf '%s\\n' "$got"
-}}
-"""
-
 _HAS_CREDENTIALS = '[ -n "$etcd_login$etcd_client_cert" ] && type -P openssl > /dev/null'
 """When the sandbox uses a certificate. That is preferred to the password, because the v2 API has its own users."""
 
-OPTIONAL = """
-optional() {  # REASONS WHAT COMMAND...: run a command; if it fails, add the reason to a file. A full disk ends the script.
-  local reasons=$1 what=$2
-  shift 2
-  "$@" 2> "$part/stderr" && { rm -f "$part/stderr"; return 0; }
-  if grep -qsiE 'no space left|quota exceeded' "$part/stderr" "$scratch/log" ||
-    ! echo "$what: $(sed '/^goroutine /,$d' "$part/stderr" | tail -n 6 | cut -c 1-400)" >> "$part/$reasons"; then
-    echo "$what:" >&2; cat "$part/stderr" >&2; drop; exit 1
-  fi
-  rm -f "$part/stderr"
-  return 1
-}
-"""
-"""Defines the shell function `optional`, for a part that the backup can do without. Needs `$part`, `$scratch` and `drop`.
+OPTIONAL = shell_script("hosts/procedures/v2/optional.sh")
+"""Defines the shell function `optional`, for a part that the backup can do without."""
 
-The reason is shown to the operator, so it leaves out Go's stack trace.
-"""
+_ETCDCTL_BACKUP = shell_script("hosts/procedures/v2/etcdctl_backup.sh")
 
-_CRASHED = """grep -qsE 'panic|"level":"fatal"| C \\|' "$scratch/log\""""
 
-_USES_SNAPSHOT = """
-uses_snapshot() {
-  ! compgen -G "$part/data/member/snap/*.snap" > /dev/null ||
-    grep -qE 'recovered (v2 )?store from snapshot' "$scratch/log" ||
-    { echo 'etcd ignores the Raft snapshot in it (etcd issue 9890)' >&2; return 1; }
-}
-"""
-
-_ETCDCTL_BACKUP = """
-etcdctl_backup() {
-  local output
-  output=$(ETCDCTL_API=2 "$(tool etcdctl)" backup --data-dir="$scratch/data" --backup-dir="$part/data" 2>&1) || {
-    grep -iE -m 3 'fatal|panic|fail|error|no space' <<< "$output" >&2 || head -n 3 <<< "$output" >&2
-    return 1
-  }
-  # etcdctl 3.2 writes no database, and etcd does not start on a Raft snapshot without one.
-  [ -e "$part/data/member/snap/db" ] || ! compgen -G "$part/data/member/snap/*.snap" > /dev/null ||
-    mv "$scratch/data/member/snap/db" "$part/data/member/snap/db"
-}
-"""
+def _define_ask() -> str:
+    """Return the sandbox's query, which lists its v2 keys."""
+    functions = READ2 + shell_script("hosts/procedures/v2/sandbox_keys.sh")
+    query = call("list_sandbox_v2_keys", sandbox.CERTIFICATE, sandbox.KEY, DENIED)
+    return f"ask() {{\n{functions}{query}\n}}"
 
 
 @dataclass(frozen=True)
@@ -142,53 +95,40 @@ class BackUpV2(ScriptChange):
         source = quote(self.source)
         wal = quote(self.wal) if self.wal else f"{source}/member/wal"
         lines = [
-            "set -o pipefail",
-            *(CTL2, READ2, sandbox.SAME, sandbox.STOP, sandbox.INSIDE, _ASK, OPTIONAL, _USES_SNAPSHOT, _ETCDCTL_BACKUP),
-            f"to={quote(self.to)} part={quote(self.to + '.part')} scratch={quote(self.scratch)}",
-            'drop() { rm -rf "$part"; return 1; }',
-            'list_member() { read2 > "$part/$1" || { rm -f "$part/$1"; return 1; }; }',
+            self._variables(),
+            *(CTL2, READ2, sandbox.SAME, sandbox.STOP, sandbox.INSIDE, _define_ask(), OPTIONAL),
+            shell_script("hosts/procedures/v2/backup.sh"),
             self._sandbox("list_copy", f"{source}/member/snap", wal, self._copy_keys, self.database),
-            self._sandbox("list_backup", '"$part/data/member/snap"', '"$part/data/member/wal"', BACKUP),
-            'rm -rf "$part" && mkdir -p "$(dirname "$to")" && mkdir -m 0700 "$part" || return 1',
-            *self._list_keys(),
+            call("begin_v2_backup", self.running, self.serves) + " || return 1",
         ]
         if self.by_etcdctl:
-            start = f'optional {UNUSABLE} "the sandbox etcd failed" list_copy && ' if self.lists else ""
-            lines.append(f"""if [ -f "$part/{self._copy_keys}" ]; then
-  {start}optional {UNUSABLE} "etcdctl backup failed" etcdctl_backup &&
-    optional {UNUSABLE} "its keys could not be listed" list_backup &&
-    optional {UNUSABLE} "it is incomplete" uses_snapshot || rm -rf "$part/data" "$part/{BACKUP}"
-fi""")
-        remove = f" && rm -rf {quote(self.lists)}" if self.lists else ""
-        lines.append(f"""clean || {{ drop; return 1; }}
-(cd "$part" && find . -type f ! -name {SUMS} -print0 | sort -z | xargs -0 -r sha256sum > {SUMS}) &&
-  find "$part" -type f -print0 | xargs -0 -r {SYNC_PROGRAM} &&
-    mv -T "$part" "$to" && sync "$(dirname "$to")"{remove} && return 0
-drop""")
+            lines += [
+                _ETCDCTL_BACKUP,
+                self._sandbox("list_backup", '"$part/data/member/snap"', '"$part/data/member/wal"', BACKUP),
+                "add_etcdctl_backup",
+            ]
+        lines.append("finish_v2_backup || drop")
         return "\n".join(lines)
 
     @property
     def _copy_keys(self) -> str:
         return LIVE_COPY if self.running else COPY
 
-    def _list_keys(self) -> list[str]:
-        """Return the shell lines that list the keys of the member and of its copy, and fail if that is not enough."""
-        if self.lists:
-            return [f'cp {quote(self.lists)}/* "$part" || {{ drop; return 1; }}']
-        member = f'optional {UNREAD} "the member did not list its v2 keys" list_member'
-        give_up = f'{{ cat "$part/{UNREAD}" >&2; drop; return 1; }}'
-        lines = [f"{member} {BEFORE}"] if self.serves else []
-        if self.serves and self.running:
-            # A commit index reaches the disk with the next entry. A quorum read is such an entry.
-            lines.append("ctl2 ls --quorum / > /dev/null || { drop; return 1; }")
-        lines.append(f'optional {UNREAD} "the v2 keys of the copy could not be listed" list_copy')
-        if not self.running:  # the forced start would crash in the same way, after the point of no return
-            lines.append(f'[ -f "$part/{COPY}" ] || ! {_CRASHED} || {give_up}')
-        if self.serves:
-            lines.append(f"{member} {AFTER}")
-        if self.running:  # there is no copy of the data directory to fall back on
-            lines.append(f'[ -f "$part/{LIVE_COPY}" ] || [ -f "$part/{AFTER}" ] || {give_up}')
-        return lines
+    def _variables(self) -> str:
+        """Return the shell code that sets the variables of `backup.sh` and `etcdctl_backup.sh`."""
+        paths = assign(
+            v2_destination=self.to, part=f"{self.to}.part", scratch=self.scratch, v2_earlier_lists=self.lists
+        )
+        file_names = assign(
+            v2_copy_list=self._copy_keys,
+            v2_backup_list=BACKUP,
+            v2_before_list=BEFORE,
+            v2_after_list=AFTER,
+            v2_unread=UNREAD,
+            v2_unusable=UNUSABLE,
+            v2_checksums=SUMS,
+        )
+        return f"{paths}{file_names}v2_flush_command=({SYNC_PROGRAM})"
 
     def _sandbox(self, function: str, snap: str, wal: str, keys: str, database: str = "") -> str:
         """Return a shell function that starts the sandbox on a copy of `snap` and `wal`, and saves its v2 keys."""

@@ -13,6 +13,7 @@ from typing import BinaryIO
 
 from requorum.common import progress
 from requorum.common.problems import Problem
+from requorum.common.shell import assign, call, shell_script
 from requorum.common.text import size
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry
@@ -135,32 +136,28 @@ def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, 
     Only the database shows whether the replay is complete, because newer versions exit with an error even then.
     """
     version = facts.machine.etcd_version
-    return f"""#: replay the WAL in a sandbox
-{WATCH}
-{sandbox_restore.define_functions(version)}
-work=$(readlink -m {quote(str(work))}) owner={quote(facts.conf.data_dir)}/.
-[ -d "$owner" ] || owner=/
-run_etcd() {{
-{sandbox.run_to_end(FLAGS)}
-}}
-replay() {{
-{sandbox.prepare('"$work/sandbox"', '"$owner"', version, seconds)}
-echo 1000 > /proc/self/oom_score_adj
-rq_watch_size "Upload the WAL" {log.size} "$scratch/wal" cat > "$scratch/wal" || return 1
-[ "$(stat -c %s "$scratch/wal")" = {log.size} ] || {{ echo "only a part of the WAL arrived" >&2; return 1; }}
-{_restore(base, work, log.token) if base else ""}
-mv -f "$scratch/wal" "$scratch/data/member/wal/{SEGMENT}" || return 1
-rq_watch_size "Write the replayed database" 0 "$scratch/data/member/snap/db" run_etcd || {{
-  case $? in
-    124) echo "the sandbox etcd did not finish within $limit s"; return 1;;
-    137) echo "the sandbox etcd was killed, for lack of memory or after $limit s"; return 1;;
-  esac >&2
-  [ -f "$scratch/log" ] || return 1
-  grep -E -m 5 'panic|fatal|C \\|' "$scratch/log" >&2 || tail -n 3 "$scratch/log" >&2
-}}
-mv "$scratch/data/member/snap/db" "$work/{RESULT}" && stat -c %s "$work/{RESULT}"
-}}
-replay"""
+    steps = [
+        sandbox.prepare('"$work/sandbox"', '"$owner"', version, seconds),
+        "make_replay_expendable",
+        call("receive_replay_wal", log.size) + " || return 1",
+        _restore(base, work, log.token) if base else "",
+        f'replay_received_wal {SEGMENT} "$work/{RESULT}"',
+    ]
+    lines = [
+        "#: replay the WAL in a sandbox",
+        WATCH,
+        sandbox_restore.define_functions(version),
+        shell_script("hosts/procedures/restore/salvage/replay.sh"),
+        f"work=$(readlink -m {quote(str(work))})",
+        # The sandbox runs as the owner of the data directory, or as root if there is none.
+        assign(owner=f"{facts.conf.data_dir}/.") + '[ -d "$owner" ] || owner=/',
+        f"run_replaying_etcd() {{\n{sandbox.run_to_end(FLAGS)}\n}}",
+        "replay() {",
+        *steps,
+        "}",
+        "replay",
+    ]
+    return "\n".join(lines)
 
 
 def _restore(base: Snapshot, work: PurePosixPath, token: str) -> str:

@@ -23,7 +23,7 @@ def test_a_backup_with_a_raft_snapshot_has_a_database(tmp_path: Path, written: s
     )
     setup = f'scratch={tmp_path}/scratch part={tmp_path}/part; tool() {{ echo "$1"; }}'
 
-    said = LocalShell(programs).run(f"{setup}{_ETCDCTL_BACKUP}etcdctl_backup", seconds=30)
+    said = LocalShell(programs).run(f"{setup}\n{_ETCDCTL_BACKUP}etcdctl_backup", seconds=30)
 
     assert said.exit == 0, said.stderr
     assert (backup / "db").read_text() == origin

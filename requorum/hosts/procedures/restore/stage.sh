@@ -1,0 +1,24 @@
+# shellcheck shell=bash
+# The function of `StageRestore`. Needs staging.sh, `restore` and `rq_watch_size`.
+: "${part=}"
+
+# Restore a snapshot into the staging directory. The remaining arguments are the options of
+# `snapshot restore`, and `options_line` is the same options as one text.
+stage_restored_data() {
+    local snapshot=$1 size=$2 user=$3 options_line=$4 output
+    shift 4
+    remove_earlier_staging || return 1
+    if ! output=$(rq_watch_size "Restore the snapshot" "$size" "$part/member/snap" \
+        restore "$snapshot" "$@" --data-dir "$part" 2>&1); then
+        if ! printf '%s\n' "$output" | grep -E '^(Error|panic)' >&2; then
+            printf '%s\n' "$output" | tail -n 5 >&2
+        fi
+        rm -rf "$part"
+        return 1
+    fi
+    # With this, an abort can tell whether etcd has run on the data.
+    database_state "$part" > "$part/database" || return 1
+    # With this, a resumed run can tell whether the data was restored for the same cluster.
+    printf '%s\n' "$options_line" > "$part/options" || return 1
+    finish_staging "$user"
+}
