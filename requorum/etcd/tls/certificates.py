@@ -18,7 +18,7 @@ from requorum.common.problems import Problem
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
-from requorum.etcd.tls.pem import certificates_of, is_valid, public_pem
+from requorum.etcd.tls.pem import certificates_of, has_public_key, is_valid
 
 RENAME_CA_SETTINGS = (
     r"sed -i --follow-symlinks -E 's/^ETCD_(PEER_)?CA_FILE=(.*)/ETCD_\1TRUSTED_CA_FILE=\2\nETCD_\1CLIENT_CERT_AUTH=true/' "
@@ -123,7 +123,7 @@ class Certificates:
     """The kinds whose files have changed since etcd started, and with which a TLS connection to it fails."""
 
     def file(self, setting: str) -> CertificateFile | None:
-        return next((f for f in self.files if f.setting == setting), None)
+        return next((file for file in self.files if file.setting == setting), None)
 
     def resolve(self, path: str) -> str:
         """Return the file that a configured path leads to."""
@@ -140,32 +140,52 @@ class Certificates:
         `but` lists the kinds (`server`, `peer`) that Requorum is about to issue. Their certificates and keys are not
         checked, and their CA files may be missing.
         """
-        but = {*but, *self.renewed}
-        skipped = {setting for kind in but for setting in (PAIRS[kind].cert, PAIRS[kind].key)}
-        skipped |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
+        replaced_kinds = {*but, *self.renewed}
         outgoing = self._separate_outgoing_pairs()
-        for pair in OUTGOING.values():
-            if pair not in outgoing:
-                skipped |= {pair.cert, pair.key}
-        unreadable = [file for file in self.files if not file.readable and file.setting not in skipped]
-        problems = _explain_unreadable(host, conf, unreadable)
+        problems = _explain_unreadable(host, conf, self._find_unreadable(replaced_kinds, outgoing))
         for kind, pair in PAIRS.items():
             urls = pair.urls_in(conf)
             if not urls or pair.is_automatic(conf):
-                continue
+                continue  # This port needs no files.
             unset = [setting for setting in pair.required_settings(conf) if self.file(setting) is None]
             if unset:
+                # Even a new certificate needs these settings, because they say where it is installed.
                 problems.append(_unset_problem(host, conf, pair, unset))
-            elif kind not in but:
+            elif kind not in replaced_kinds:
                 problems += self._check_pair(host, pair, urls, now)
         for pair in outgoing:
             if pair.urls_in(conf):
                 problems += self._check_outgoing(host, pair, now)
-        return problems if problems or but or self.has_client_certificate else self._check_local_access(host, conf)
+        if problems:
+            return problems  # The check below would report the same fault again, with the wrong remedy.
+        if replaced_kinds:
+            return []  # The certificate with which Requorum will query the member may not exist yet.
+        if self.has_client_certificate:
+            return []  # Requorum does not query the member with any of these files.
+        return self._check_local_access(host, conf)
+
+    def _find_unreadable(self, replaced_kinds: Iterable[str], outgoing: Collection[Pair]) -> list[CertificateFile]:
+        """Return the files that etcd cannot read, and that new certificates would not correct."""
+        skipped = set()
+        for kind in replaced_kinds:
+            pair = PAIRS[kind]
+            skipped |= {pair.cert, pair.key}
+            ca = self.file(pair.ca)
+            # A missing CA bundle comes with the new certificates. One that exists stays, so etcd must be able to read it.
+            if ca is None or not ca.there:
+                skipped.add(pair.ca)
+        for pair in OUTGOING.values():
+            if pair not in outgoing:  # It is unset, or is judged as the server or peer certificate.
+                skipped |= {pair.cert, pair.key}
+        return [file for file in self.files if not file.readable and file.setting not in skipped]
 
     def _separate_outgoing_pairs(self) -> list[Pair]:
         """Return those of `OUTGOING` that are set, and are not just the server or peer certificate again."""
-        own = {self.resolve(file.path) for pair in PAIRS.values() if (file := self.file(pair.cert))}
+        own = set()
+        for pair in PAIRS.values():
+            file = self.file(pair.cert)
+            if file:
+                own.add(self.resolve(file.path))
         pairs = []
         for pair in OUTGOING.values():
             file = self.file(pair.cert)
@@ -180,22 +200,29 @@ class Certificates:
     @property
     def needs_server_certificate(self) -> bool:
         """The member must be queried with its server certificate, because the clients' CA has not signed the peer's."""
-        server, peer = (self.certificates_in(PAIRS[kind].cert) for kind in ("server", "peer"))
-        if self.has_client_certificate or not server or not peer:
+        if self.has_client_certificate:
             return False
+        server = self.certificates_in(PAIRS["server"].cert)
+        peer = self.certificates_in(PAIRS["peer"].cert)
+        if not server or not peer:
+            return False  # There is nothing to choose between.
         bundle = self.certificates_in(PAIRS["server"].ca)
         return bool(trusted_by(server, bundle)) and not trusted_by(peer, bundle)
 
     def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
         """Check that the member accepts the certificate with which Requorum queries it (see `requorum.hosts.facts.shell`)."""
         server = PAIRS["server"]
-        own = [file for file in (self.file(PAIRS["peer"].cert), self.file(server.cert)) if file]
-        ca, bundle = self.file(server.ca), self.certificates_in(server.ca)
-        signed = [file for file in own if (chain := self.certificates_in(file.setting)) and trusted_by(chain, bundle)]
-        client = next(iter(signed or own), None)
-        chain = self.certificates_in(client.setting) if client else []
-        if client is None or ca is None or not chain or not server.urls_in(conf):
+        if not server.urls_in(conf):
+            return []  # The client port has no TLS.
+        ca = self.file(server.ca)
+        if ca is None:
+            return []  # Without a CA, etcd asks no client for a certificate.
+        client = self._choose_query_certificate()
+        if client is None:
             return []
+        chain = self.certificates_in(client.setting)
+        if not chain:
+            return []  # A file that cannot be read shows nothing about its issuer.
         use = f"Requorum queries this member with {client.path} ({conf.spell(client.setting)})."
         if not trusted_by(chain, self.certificates_in(ca.setting)):
             summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
@@ -205,36 +232,55 @@ class Certificates:
             return [Problem("certificate-usage", host, summary, _NAME_CLIENT_CERTIFICATE)]
         return []
 
+    def _choose_query_certificate(self) -> CertificateFile | None:
+        """Return the certificate that Requorum presents: the peer's, unless the clients' CA has signed only the server's."""
+        peer = self.file(PAIRS["peer"].cert)
+        server = self.file(PAIRS["server"].cert)
+        bundle = self.certificates_in(PAIRS["server"].ca)
+        for file in (peer, server):
+            if file and trusted_by(self.certificates_in(file.setting), bundle):
+                return file
+        return peer or server
+
     def _check_pair(self, host: str, pair: Pair, urls: tuple[str, ...], now: datetime) -> list[Problem]:
-        cert, key, ca = self.file(pair.cert), self.file(pair.key), self.file(pair.ca)
-        if cert is None or key is None or not cert.readable or (ca is not None and not ca.readable):
+        """Check one certificate's dates, issuer, key, usages and names."""
+        cert = self.file(pair.cert)
+        key = self.file(pair.key)
+        ca = self.file(pair.ca)
+        if cert is None or key is None:
+            return []
+        # An unreadable file has its own problem. Here it would also be called damaged.
+        if not cert.readable:
+            return []
+        if ca is not None and not ca.readable:
             return []
         try:
             chain = x509.load_pem_x509_certificates(cert.pem)
             bundle = x509.load_pem_x509_certificates(ca.pem) if ca else []
         except ValueError as error:
-            summary = f"{cert.path}{f' or {ca.path}' if ca else ''} is not a PEM certificate: {error}"
+            suspects = f"{cert.path} or {ca.path}" if ca else cert.path
+            summary = f"{suspects} is not a PEM certificate: {error}"
             return [Problem("certificate-unreadable", host, summary, "Restore the file.")]
         leaf = chain[0]
-        problems = [] if is_valid(leaf, now) else [validity_problem(host, cert.path, leaf, now, replacement_advice())]
-        problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now) if ca else []
-        if key.pem and key.pem.split() != public_pem(leaf).split():
+        problems = []
+        if not is_valid(leaf, now):
+            problems.append(validity_problem(host, cert.path, leaf, now, replacement_advice()))
+        if ca:
+            problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now)
+        # A host without openssl cannot print the public part of its key, which is no sign of a mismatch.
+        if key.pem and not has_public_key(leaf, key.pem):
             summary = f"{key.path} is not the key of {cert.path}."
             problems.append(Problem("certificate-key-mismatch", host, summary, replacement_advice()))
         names = [urlsplit(url).hostname or "" for url in urls]
         return problems + check_purpose(host, cert.path, leaf, pair.usages, names)
 
     def exposed_keys(self, host: str) -> list[Problem]:
-        return [
-            Problem(
-                "private-key-exposed",
-                host,
-                f"Every user of the host can read the private key {f.path}.",
-                f"Restrict it:\nchmod o= {f.path}",
-            )
-            for f in self.files
-            if f.exposed
-        ]
+        problems = []
+        for file in self.files:
+            if file.exposed:
+                summary = f"Every user of the host can read the private key {file.path}."
+                problems.append(Problem("private-key-exposed", host, summary, f"Restrict it:\nchmod o= {file.path}"))
+        return problems
 
     def uncovered_names(self, names: Iterable[str]) -> tuple[str, ...]:
         """Return those of the given host names and addresses that the server certificate does not cover."""
@@ -253,9 +299,12 @@ class Certificates:
                 problems.append(validity_problem(host, cert.path, chain[0], now, _RENEW))
             ca = self.file(pair.ca)
             bundle = self.certificates_in(pair.ca)
-            if cert and ca and trusted_by(chain, bundle):
+            if ca is None or not bundle:
+                continue
+            if cert and trusted_by(chain, bundle):
                 problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now)
-            elif ca and bundle and not any(is_valid(authority, now) for authority in bundle):
+            elif not any(is_valid(authority, now) for authority in bundle):
+                # It is unknown which of these CAs the other side needs. But if none is valid, nobody can connect.
                 problems.append(validity_problem(host, f"The CA in {ca.path}", bundle[-1], now, _RENEW))
         return list(dict.fromkeys(problems))
 
@@ -265,6 +314,7 @@ class Certificates:
         Those that have already expired are left to `problems`, because a bundle may keep a replaced CA for good.
         Raises ValueError for a file that is not PEM.
         """
+        # Requorum renews neither a CA nor a certificate from a CA that etcd does not trust, so those get other advice.
         renewable = []
         for pair in PAIRS.values():
             chain = self.certificates_in(pair.cert)
@@ -277,13 +327,18 @@ class Certificates:
                 continue
             for position, certificate in enumerate(x509.load_pem_x509_certificates(file.pem)):
                 end = certificate.not_valid_after_utc
-                if now < end <= before:
-                    is_chained_ca = position > 0 and file.setting.endswith("cert-file")
-                    summary = f"{'A CA in ' if is_chained_ca else ''}{file.path} expires on {end:%Y-%m-%d %H:%M} UTC."
-                    remedy = renewal_advice() if certificate in renewable else _RENEW
-                    if file.setting in outgoing:
-                        remedy = _RENEW_OUTGOING
-                    problems.append(Problem("certificate-expiring", host, summary, remedy))
+                if not now < end <= before:
+                    continue
+                is_chained_ca = position > 0 and file.setting.endswith("cert-file")
+                subject = f"A CA in {file.path}" if is_chained_ca else file.path
+                summary = f"{subject} expires on {end:%Y-%m-%d %H:%M} UTC."
+                if file.setting in outgoing:
+                    remedy = _RENEW_OUTGOING
+                elif certificate in renewable:
+                    remedy = renewal_advice()
+                else:
+                    remedy = _RENEW
+                problems.append(Problem("certificate-expiring", host, summary, remedy))
         return list(dict.fromkeys(problems))
 
     def expiring_outgoing(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
@@ -298,7 +353,8 @@ def check_purpose(
 ) -> list[Problem]:
     """Check that a certificate allows some usages, and covers some host names or addresses."""
     problems = []
-    if missing := missing_usages(leaf, usages):
+    missing = missing_usages(leaf, usages)
+    if missing:
         summary = f"The extendedKeyUsage of {path} lacks {', '.join(missing)}."
         problems.append(Problem("certificate-usage", host, summary, replacement_advice()))
     listed = names_in(leaf)
@@ -309,19 +365,28 @@ def check_purpose(
     return problems
 
 
-def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[Problem]:
+def trust_mismatch(own: Certificates, own_name: str, other: Certificates, other_name: str) -> list[Problem]:
     """Check that each of two members trusts the other's peer certificate. Problems are reported for the first host.
 
     Unreadable files are left to `Certificates.problems`.
     """
-    problems = []
-    for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
-        chain, bundle = mine.certificates_in(PAIRS["peer"].cert), theirs.certificates_in(PAIRS["peer"].ca)
-        if chain and bundle and "peer" not in mine.renewed and not trusted_by(chain, bundle):
-            summary = f"The peer certificate of {my_name} is not signed by a CA that {their_name} trusts."
-            remedy = f"Install a peer certificate and CA bundle from the cluster's CA on {one_name}."
-            problems.append(Problem("peer-certificate-untrusted", one_name, summary, remedy))
-    return problems
+    summaries = []
+    if _is_rejected_by(own, other):
+        summaries.append(f"The peer certificate of {own_name} is not signed by a CA that {other_name} trusts.")
+    if _is_rejected_by(other, own):
+        summaries.append(f"The peer certificate of {other_name} is not signed by a CA that {own_name} trusts.")
+    remedy = f"Install a peer certificate and CA bundle from the cluster's CA on {own_name}."
+    return [Problem("peer-certificate-untrusted", own_name, summary, remedy) for summary in summaries]
+
+
+def _is_rejected_by(presenter: Certificates, verifier: Certificates) -> bool:
+    if "peer" in presenter.renewed:
+        return False  # The fault that a repair is about to correct must not block that repair.
+    chain = presenter.certificates_in(PAIRS["peer"].cert)
+    bundle = verifier.certificates_in(PAIRS["peer"].ca)
+    if not chain or not bundle:
+        return False  # An unset or unreadable file is no evidence of another CA.
+    return not trusted_by(chain, bundle)
 
 
 def renewal_advice() -> str:
@@ -368,6 +433,7 @@ def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]
     if pair.ca in unset and pair.deprecated_ca in conf.settings:
         summary += f" It sets the deprecated {conf.spell(pair.deprecated_ca)}."
         remedy = f"Replace the deprecated setting:\n{RENAME_CA_SETTINGS}"
+        # That command edits only the usual environment file.
         if conf.settings[pair.deprecated_ca].path != PATH:
             requires = conf.spell(pair.cert.replace("cert-file", "client-cert-auth"))
             remedy = f"Rename {conf.locate(pair.deprecated_ca)} to {conf.spell(pair.ca)}, and set {requires} to true."
@@ -376,7 +442,8 @@ def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]
 
 def validity_problem(host: str, subject: str, certificate: x509.Certificate, now: datetime, renewal: str) -> Problem:
     """Return the problem of a certificate that is not valid at the time `now`. `renewal` says how to get a new one."""
-    start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    start = certificate.not_valid_before_utc
+    end = certificate.not_valid_after_utc
     clock = f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
     if now > end:
         return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", renewal)
@@ -401,12 +468,16 @@ def _check_issuer(
     if not issuers:
         summary = f"{path} is not signed by a CA in {ca_path}."
         return [Problem("certificate-untrusted", host, summary, "Install the right certificate or CA bundle.")]
-    valid = [ca for ca in issuers if is_valid(ca, now)]
-    if valid and trusted_by([chain[0], *(one for one in chain[1:] if is_valid(one, now))], valid):
+    valid_issuers = [ca for ca in issuers if is_valid(ca, now)]
+    if not valid_issuers:
+        return [validity_problem(host, f"The CA in {ca_path}", issuers[0], now, _RENEW)]
+    leaf, *intermediates = chain
+    valid_intermediates = [ca for ca in intermediates if is_valid(ca, now)]
+    if trusted_by([leaf, *valid_intermediates], valid_issuers):
         return []
-    where, cas = (path, chain[1:]) if valid else (ca_path, issuers)
-    invalid = next(ca for ca in cas if not is_valid(ca, now))
-    return [validity_problem(host, f"The CA in {where}", invalid, now, _RENEW)]
+    # The trusted CA is valid, so the path breaks at an intermediate CA in the certificate's own file.
+    invalid = next(ca for ca in intermediates if not is_valid(ca, now))
+    return [validity_problem(host, f"The CA in {path}", invalid, now, _RENEW)]
 
 
 def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:
@@ -416,7 +487,7 @@ def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certific
     """
     links = list(chain[:1])
     for link in links:  # also visits the links that the loop appends
-        links += [one for one in chain[1:] if one not in links and has_issued(one, link)]
+        links += [issuer for issuer in chain[1:] if issuer not in links and has_issued(issuer, link)]
     return [ca for ca in bundle if any(has_issued(ca, link) for link in links)]
 
 
@@ -446,7 +517,7 @@ def names_in(leaf: x509.Certificate) -> set[str]:
         san = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return set()
-    addresses = {str(a) for a in san.get_values_for_type(x509.IPAddress)}
+    addresses = {str(address) for address in san.get_values_for_type(x509.IPAddress)}
     return addresses | {name.lower() for name in san.get_values_for_type(x509.DNSName)}
 
 
@@ -454,7 +525,9 @@ def matches_name(host: str, names: Collection[str]) -> bool:
     """Return whether a SAN (see `names_in`) covers a host name or address. A `*` matches one label."""
     if is_address(host):
         return str(ip_address(host)) in names
-    return not {host.lower(), f"*.{host.lower().partition('.')[2]}"}.isdisjoint(names)
+    name = host.lower()
+    domain = name.partition(".")[2]
+    return name in names or f"*.{domain}" in names
 
 
 def is_address(host: str) -> bool:

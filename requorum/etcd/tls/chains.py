@@ -45,6 +45,7 @@ class Trust:
 
     def authorities(self) -> list[x509.Certificate]:
         """Return the CAs of the bundle, and the intermediate CAs that lead to them."""
+        # A root counts only if it is in the bundle itself.
         intermediates = [authority for authority in self.known if not is_root(authority) and self.accepts(authority)]
         return list(dict.fromkeys([*self.bundle, *intermediates]))
 
@@ -56,12 +57,16 @@ class Trust:
         trusted = self.authorities()
         issuers: list[x509.Certificate] = []
         current = certificate
-        while not (issuers and is_root(current)):
+        while True:
+            # No CA is taken twice, because two CAs that have signed each other would never end the loop.
             candidates = [ca for ca in (*trusted, *self.known) if ca not in issuers and has_issued(ca, current)]
             if not candidates:
                 break
             current = max(candidates, key=lambda ca: (ca in trusted, end_of(ca)))
             issuers.append(current)
+            # Only an issuer is tested, because a member's certificate may have its CA's subject and so look like a root.
+            if is_root(current):
+                break
         return issuers
 
     def chain_of(self, authority: x509.Certificate) -> list[x509.Certificate]:

@@ -44,6 +44,7 @@ def describe_expired_clients(
     member: str, leaves: Mapping[str, x509.Certificate], own: Certificates, clock: Clock
 ) -> list[str]:
     """Return the operator's task if any of these files has an expired client certificate for the member."""
+    # A certificate counts as expired only if both clocks say so, because either may be wrong.
     now = min(clock.time, clock.control_time)
     expired = [path for path, leaf in leaves.items() if _is_expired_client(leaf, own, now)]
     if not expired:
@@ -59,9 +60,12 @@ def describe_expired_clients(
 
 def _is_expired_client(leaf: x509.Certificate, own: Certificates, now: datetime) -> bool:
     """Return whether a certificate has expired, and would otherwise let a client connect to this member."""
-    if leaf.not_valid_after_utc >= now or leaf.subject == leaf.issuer:
+    if leaf.not_valid_after_utc >= now:
         return False
+    if leaf.subject == leaf.issuer:
+        return False  # The old certificate of a renewed CA would pass the checks below.
     server = PAIRS["server"]
+    # Only the first certificate of the client's file was read, so the server's chain supplies the intermediate CAs.
     intermediates = own.certificates_in(server.cert)[1:]
     if not trusted_by([leaf, *intermediates], own.certificates_in(server.ca)):
         return False

@@ -44,10 +44,15 @@ class Clock:
     def judge(self, find_problems: Judge) -> list[Problem]:
         """Return the problems at the host's time. If its clock may be why a date is wrong, name the clock instead."""
         problems = find_problems(self.time)
-        if not self.check() or not _has_wrong_date(problems):
+        skew = self.check()
+        if not skew:
             return problems
-        doubtful = _ABOUT_DATES - {problem.code for problem in find_problems(self.control_time)}
-        return [*self.check(), *(problem for problem in problems if problem.code not in doubtful)]
+        if not _has_wrong_date(problems):
+            return problems  # The clock is wrong, but it explains none of these.
+        # Good certificates look expired to a wrong clock. Replacing them would give ones that no correct clock accepts.
+        confirmed = {problem.code for problem in find_problems(self.control_time)}
+        doubtful = _ABOUT_DATES - confirmed
+        return skew + [problem for problem in problems if problem.code not in doubtful]
 
     def judge_both_ways(self, find_problems: Judge) -> list[Problem]:
         """As `judge`, but also name a clock that hides a wrong date. That does not keep etcd from working today."""

@@ -22,3 +22,8 @@ def is_valid(certificate: x509.Certificate, now: datetime) -> bool:
 
 def public_pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+
+
+def has_public_key(certificate: x509.Certificate, key_pem: bytes) -> bool:
+    """Return whether a certificate is for this public key, whatever white space surrounds the lines of its PEM."""
+    return public_pem(certificate).split() == key_pem.split()

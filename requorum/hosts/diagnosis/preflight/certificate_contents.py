@@ -90,11 +90,13 @@ def plan_content(
         for name in alternative_names(leaf):
             if type(name) in OTHER_NAMES:
                 other_names.append(f"{OTHER_NAMES[type(name)]}:{name.value}")
+    # Nobody connects to a client, so its certificate does not get the host's names.
     names = san_entries(host, {*wanted_names, *kept_names}) if kind in PAIRS else _as_entries(sorted(kept_names))
 
     common_name = _default_common_name(host, kind)
     if not old:
         return Content((("CN", common_name),), names)
+    # There are two only if they share a file. The guards refuse them if their subjects differ.
     first = next(iter(old.values()))
     return Content(
         subject=_keep_subject(first, common_name, wrong_names),
@@ -113,7 +115,9 @@ def add_chain(content: Content, old_file: Sequence[x509.Certificate], signers: S
     chain = []
     if old_file and has_issued(signers[0], old_file[0]):
         for authority in old_file[1:]:
-            chain.append(next((ca for ca in signers if is_same_authority(ca, authority)), authority))
+            current_versions = [signer for signer in signers if is_same_authority(signer, authority)]
+            chain.append(current_versions[0] if current_versions else authority)
+    # Without the intermediate CAs, a client that trusts only the root would be locked out.
     chain += [authority for authority in signers if not is_root(authority) and authority not in chain]
     return replace(content, chain=as_pem(chain), root=as_pem(signers[-1:]))
 
@@ -123,7 +127,10 @@ def find_kept_certificates(host: HostFacts, kind: str, trust: Trust) -> dict[str
     leaves = {}
     for sharing in sorted(kinds_sharing_files(host, kind)):
         chain = chain_in_file(host, sharing)
-        if chain and Trust(trust.bundle, [*chain[1:], *trust.known]).accepts(chain[0]):
+        if not chain:
+            continue
+        # Otherwise the cluster's CA would vouch for a user name and host names that a foreign CA has chosen.
+        if Trust(trust.bundle, [*chain[1:], *trust.known]).accepts(chain[0]):
             leaves[sharing] = chain[0]
     return leaves
 
@@ -150,9 +157,12 @@ def _find_wrong_names(host: HostFacts, old: dict[str, x509.Certificate], hosts: 
     wrong = set(host.move.old if host.move else ())
     own = _own_names(host)
     for kind, leaf in old.items():
-        if missing_names(host, kind, leaf) and names_in(leaf).isdisjoint(own | wrong):
-            for other in hosts:
-                wrong |= _own_names(other) - own
+        if not missing_names(host, kind, leaf):
+            continue  # It fits this host. One certificate may be meant for all members, and then keeps their names.
+        if not names_in(leaf).isdisjoint(own | wrong):
+            continue  # It has a present or former name of this host, so it is only incomplete.
+        for other in hosts:
+            wrong |= _own_names(other) - own
     return wrong
 
 
@@ -184,8 +194,13 @@ def _keep_usages(old: dict[str, x509.Certificate]) -> tuple[str, ...]:
 
 
 def _own_names(host: HostFacts) -> set[str]:
-    advertised = (urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls))
-    return {name.lower() for name in (*advertised, host.name, host.machine.hostname, host.conf.name)} - {*THIS_MACHINE}
+    """Return the names that tell this host from the others. Every host has the loopback names."""
+    names = (*_advertised_names(host), host.name, host.machine.hostname, host.conf.name)
+    return {name.lower() for name in names} - set(THIS_MACHINE)
+
+
+def _advertised_names(host: HostFacts) -> list[str]:
+    return [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
 
 
 def _default_common_name(host: HostFacts, kind: str) -> str:
@@ -193,16 +208,20 @@ def _default_common_name(host: HostFacts, kind: str) -> str:
         return CLIENTS[kind]
     allowed = host.conf.get("peer-cert-allowed-cn").partition(",")[0]
     if allowed and "peer" in kinds_sharing_files(host, kind):
-        return allowed
+        return allowed  # The peers would reject any other name.
     return common_name_of(host)
 
 
 def common_name_of(host: HostFacts) -> str:
     """Return the host's name as `hostname -f` would. The inventory or the member's name may supply the domain."""
     if host.ca.kubeadm:
-        return host.conf.name
-    own = host.machine.hostname
-    return next((full for full in (host.name, _member_fqdn(host)) if full.startswith(f"{own}.")), own)
+        return host.conf.name  # kubeadm uses the node's name, which is also the member's.
+    hostname = host.machine.hostname
+    # The kernel's host name may lack the domain.
+    for full_name in (host.name, _member_fqdn(host)):
+        if full_name.startswith(f"{hostname}."):
+            return full_name
+    return hostname
 
 
 def _member_fqdn(host: HostFacts) -> str:
@@ -212,9 +231,12 @@ def _member_fqdn(host: HostFacts) -> str:
 
 def san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
     """Return every address and then every name of a host, such as `IP:192.0.2.1` and `DNS:etcd-1.example.com`."""
-    advertised = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
-    own = (host.conf.name, *THIS_MACHINE) if host.ca.kubeadm else (host.name, host.machine.hostname, _member_fqdn(host))
-    return _as_entries([*advertised, *own, *sorted(client_names)])
+    names = _advertised_names(host)
+    if host.ca.kubeadm:
+        names += [host.conf.name, *THIS_MACHINE]  # The API server connects through the loopback address.
+    else:
+        names += [host.name, host.machine.hostname, _member_fqdn(host)]
+    return _as_entries([*names, *sorted(client_names)])
 
 
 def _as_entries(names: Iterable[str]) -> tuple[str, ...]:

@@ -46,15 +46,17 @@ def check_client_certificates(host: HostFacts, days: float, now: datetime) -> li
     problems = []
     for kind, pem in pki.clients:
         path = f"{pki.stem(kind)}.crt"
+        # This is what kubeadm's commands call the certificate.
         name = kind if kind == API_SERVER else f"etcd-{kind}"
-        if not (chain := certificates_of(pem)):
+        chain = certificates_of(pem)
+        if not chain:
             summary = f"{path} or its key is missing or damaged."
             remedy = f"Move both files aside, and create them again:\nkubeadm init phase certs {name}"
             problems.append(Problem("certificate-unreadable", host.name, summary, remedy))
         elif not is_valid(chain[0], now):
             problems.append(validity_problem(host.name, path, chain[0], now, replacement_advice()))
-        elif (end := end_of(chain[0])) <= now + timedelta(days=days):
-            summary = f"{path} expires on {end:%Y-%m-%d %H:%M} UTC."
+        elif end_of(chain[0]) <= now + timedelta(days=days):
+            summary = f"{path} expires on {end_of(chain[0]):%Y-%m-%d %H:%M} UTC."
             remedy = f"{renewal_advice()}\nOr renew it with kubeadm:\nkubeadm certs renew {name}"
             problems.append(Problem("certificate-expiring", host.name, summary, remedy))
     return problems
@@ -62,15 +64,26 @@ def check_client_certificates(host: HostFacts, days: float, now: datetime) -> li
 
 def _check_control_plane(host: HostFacts, days: float, now: datetime) -> list[Problem]:
     """Return one problem for kubeadm's other certificates and kubeconfigs. They usually end on the same day as etcd's."""
+    if host.ca.kubeadm is None:
+        return []
     ends: dict[str, datetime] = {}
-    for path, pem in host.ca.kubeadm.others if host.ca.kubeadm else ():
-        for leaf in certificates_of(pem)[:1]:  # A kubeconfig may keep an old user after a renewal.
-            ends[path] = max(end_of(leaf), ends.get(path, end_of(leaf)))
+    for path, pem in host.ca.kubeadm.others:
+        chain = certificates_of(pem)
+        if not chain:
+            continue
+        end = end_of(chain[0])
+        # A kubeconfig may keep an old user after a renewal, so the last end in a file counts.
+        ends[path] = max(end, ends.get(path, end))
     ending = {path: end for path, end in ends.items() if end <= now + timedelta(days=days)}
     if not ending:
         return []
     first = min(ending.values())
-    code, verb = ("kubernetes-certificate-expired", "expired") if first < now else ("certificate-expiring", "expires")
+    if first < now:
+        code = "kubernetes-certificate-expired"
+        verb = "expired"
+    else:
+        code = "certificate-expiring"
+        verb = "expires"
     summary = (
         f"Kubernetes needs new certificates in {', '.join(ending)}. The first {verb} on {first:%Y-%m-%d %H:%M} UTC."
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -12,6 +13,12 @@ from requorum.etcd.tls.chains import Trust
 from requorum.etcd.tls.pem import certificates_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
+
+
+class CertificatePaths(NamedTuple):
+    certificate: str
+    key: str
+    bundle: str
 
 
 def configured_kinds(host: HostFacts) -> list[str]:
@@ -26,10 +33,12 @@ def configured_kinds(host: HostFacts) -> list[str]:
 
 def begun_kinds(host: HostFacts) -> set[str]:
     """Return the kinds that an interrupted run has requested and not installed."""
-    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
+    if host.issuing.placed:
+        return set()
+    return {kind for kind, _ in host.issuing.requests}
 
 
-def paths_of(host: HostFacts, kind: str) -> tuple[str, str, str]:
+def paths_of(host: HostFacts, kind: str) -> CertificatePaths:
     """Return the paths of a certificate, its key and its CA bundle. One that is not set is empty."""
 
     def path(setting: str) -> str:
@@ -38,19 +47,29 @@ def paths_of(host: HostFacts, kind: str) -> tuple[str, str, str]:
 
     if host.ca.kubeadm and kind in CLIENTS:
         stem = host.ca.kubeadm.stem(kind)
-        return f"{stem}.crt", f"{stem}.key", path(PAIRS["server"].ca)
-    return path(PAIRS[kind].cert), path(PAIRS[kind].key), path(PAIRS[kind].ca)
+        return CertificatePaths(f"{stem}.crt", f"{stem}.key", path(PAIRS["server"].ca))
+    pair = PAIRS[kind]
+    return CertificatePaths(path(pair.cert), path(pair.key), path(pair.ca))
 
 
 def written_files(host: HostFacts, kind: str) -> set[str]:
     """Return the files that a new certificate and its key are written to, after following symbolic links."""
-    return {host.certificates.resolve(path) for path in paths_of(host, kind)[:2]}
+    paths = paths_of(host, kind)
+    return {host.certificates.resolve(paths.certificate), host.certificates.resolve(paths.key)}
 
 
 def kinds_sharing_files(host: HostFacts, kind: str) -> set[str]:
     """Return this kind, and any other that has the same certificate or key file. They can only be replaced together."""
     own = written_files(host, kind)
     return {kind, *(other for other in configured_kinds(host) if own & written_files(host, other))}
+
+
+def add_kinds_sharing_files(host: HostFacts, kinds: Iterable[str]) -> set[str]:
+    """Return these kinds, and those that their replacement would leave with a key that does not match."""
+    together: set[str] = set()
+    for kind in kinds:
+        together |= kinds_sharing_files(host, kind)
+    return together
 
 
 def chain_in_file(host: HostFacts, kind: str) -> list[x509.Certificate]:
@@ -87,8 +106,10 @@ def has_separate_server_ca(host: HostFacts, hosts: Iterable[HostFacts]) -> bool:
 
     If every member's is, while the peer certificate is trusted, that is by design.
     """
-    if not chain_in_file(host, "server") or not is_trusted(host, "peer"):
-        return False
+    if not chain_in_file(host, "server"):
+        return False  # A missing or damaged certificate is from no CA, and may be replaced.
+    if not is_trusted(host, "peer"):
+        return False  # Both certificates are foreign, which is a fault.
     return not any(is_trusted(other, "server") for other in (host, *hosts))
 
 

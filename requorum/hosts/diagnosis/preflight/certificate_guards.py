@@ -45,8 +45,8 @@ def check_replaceable(
         reasons += _check_other_uses(host, kind)
         reasons += _check_shared_key(host, old)
         for old_kind, leaf in old.items():
-            reasons += _check_content(paths_of(host, old_kind)[0], leaf)
-        if kind in PAIRS:
+            reasons += _check_content(paths_of(host, old_kind).certificate, leaf)
+        if kind in PAIRS:  # A cipher suite restricts only the key of a server.
             reasons += _check_cipher_suites(host, list(old.values()))
     if "server" in kinds and has_separate_server_ca(host, reached.values()):
         path, _, bundle = paths_of(host, "server")
@@ -64,11 +64,12 @@ def _check_other_uses(host: HostFacts, kind: str) -> Iterator[str]:
         file = files.file(setting)
         return file is not None and files.resolve(file.path) in written
 
-    path = paths_of(host, kind)[0]
+    path = paths_of(host, kind).certificate
     for pair in PAIRS.values():
         if is_written(pair.ca):
             yield f"Replacing {path} would also change the trusted CAs in {host.conf.spell(pair.ca)}."
     for pair in OUTGOING.values():
+        # If both files are replaced, or neither is, the certificate and its key still match.
         if is_written(pair.cert) != is_written(pair.key):
             yield f"Replacing {path} would leave {host.conf.spell(pair.cert)} without its key."
 
@@ -76,23 +77,27 @@ def _check_other_uses(host: HostFacts, kind: str) -> Iterator[str]:
 def _check_shared_key(host: HostFacts, old: Mapping[str, x509.Certificate]) -> Iterator[str]:
     """Yield a reason if two certificates with one key file differ in more than one new certificate can cover."""
     if len({(leaf.subject, leaf.issuer) for leaf in old.values()}) > 1:
-        paths = " and ".join(paths_of(host, kind)[0] for kind in old)
+        paths = " and ".join(paths_of(host, kind).certificate for kind in old)
         yield f"{paths} share a key, but have different subjects or issuers. Requorum cannot keep both."
 
 
 def _check_content(path: str, leaf: x509.Certificate) -> Iterator[str]:
+    """Yield each part of a certificate that cannot be handed to openssl, and that the new one would therefore lack."""
     for attribute in leaf.subject:
         if attribute.oid not in ATTRIBUTES or not str(attribute.value).isprintable():
             yield f"Requorum cannot keep {attribute.rfc4514_string()!r} in the subject of {path}."
     for name in alternative_names(leaf):
         if isinstance(name, (x509.DNSName, x509.IPAddress)):
-            continue
+            continue  # `check_order` checks these, together with the names that are added.
         if type(name) not in OTHER_NAMES or not _SAFE_ENTRY.fullmatch(name.value):
             yield f"Requorum cannot keep the alternative name {name.value!r} of {path}."
 
 
 def _check_cipher_suites(host: HostFacts, old: list[x509.Certificate]) -> Iterator[str]:
-    key = (key_type_of(old[0]) if old else "") or DEFAULT_KEY
+    """Yield a reason if no allowed cipher suite would fit the new key, so that handshakes would fail."""
+    kept_type = key_type_of(old[0]) if old else ""
+    new_type = kept_type or DEFAULT_KEY
     suites = host.conf.get("cipher-suites")
-    if key.startswith("rsa:") and "_ECDSA_" in suites and "_RSA_" not in suites:
+    allows_only_ecdsa = "_ECDSA_" in suites and "_RSA_" not in suites
+    if allows_only_ecdsa and new_type.startswith("rsa:"):
         yield "`cipher-suites` allows only ECDSA, but the new key would be RSA."

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from urllib.parse import urlsplit
+from typing import NamedTuple
 
 from cryptography import x509
 
@@ -19,14 +19,13 @@ from requorum.etcd.tls.certificates import (
     PAIRS,
     CertificateFile,
     has_issued,
-    matches_name,
     names_in,
     trust_mismatch,
     trusted_by,
 )
 from requorum.etcd.tls.chains import Trust, as_pem, end_of, is_same_authority
 from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS, TOLERANCE_SECONDS
-from requorum.etcd.tls.pem import certificates_of, is_valid, public_pem
+from requorum.etcd.tls.pem import certificates_of, has_public_key, is_valid
 from requorum.hosts.diagnosis.preflight.certificate_contents import (
     Content,
     add_chain,
@@ -35,12 +34,13 @@ from requorum.hosts.diagnosis.preflight.certificate_contents import (
     san_entries,
 )
 from requorum.hosts.diagnosis.preflight.certificate_files import (
+    add_kinds_sharing_files,
     begun_kinds,
     bundle_of,
     chain_in_file,
     configured_kinds,
     is_trusted,
-    kinds_sharing_files,
+    missing_names,
     paths_of,
     trust_of,
 )
@@ -73,6 +73,30 @@ class Signer:
     """The path of the key; empty for the CA in `ca.FOLDER`, which has its own settings and database."""
     chain: tuple[x509.Certificate, ...] = ()
     """`certificate`, followed by the CAs above it."""
+
+
+class SignerSearch(NamedTuple):
+    """A signer, or else why each key that was found cannot sign."""
+
+    signer: Signer | None
+    faults: list[str]
+
+
+class SignersSearch(NamedTuple):
+    """A signer for every kind, or else none, and why each key that was found cannot sign."""
+
+    signers: dict[str, Signer]
+    faults: list[str]
+
+
+class Explanation(NamedTuple):
+    reason: str
+    remedy: str
+
+
+class _Bundles(NamedTuple):
+    to_copy: dict[str, str]
+    problems: list[Problem]
 
 
 @dataclass(frozen=True)
@@ -108,7 +132,10 @@ class CertificateOrder:
 
     def ca_key(self, kind: str) -> tuple[str, str] | None:
         """Return the path of the key that signs a kind, and that CA's certificate; None for the CA in `ca.FOLDER`."""
-        return next(((key, pem) for one, key, pem in self.ca_keys if one == kind), None)
+        for signed_kind, key_path, certificate in self.ca_keys:
+            if signed_kind == kind:
+                return key_path, certificate
+        return None
 
 
 @dataclass(frozen=True)
@@ -134,19 +161,28 @@ def certificate_orders(
 
     `called` gives the names by which clients connect to each host. A certificate must cover them all.
     """
+    if survivor not in reached:
+        return []  # Only the survivor shows which CA the cluster trusts.
     orders = []
     for name in dict.fromkeys(hosts):
-        if name in reached and survivor in reached:
-            reissue = inventory.host(name).certificates == "make"
-            orders.append(_order(reached, reached[survivor], reached[name], called.get(name, ()), reissue=reissue))
-    return [order for order in orders if order is not None]
+        if name not in reached:
+            continue
+        reissue = inventory.host(name).certificates == "make"
+        order = _order(reached, reached[survivor], reached[name], called.get(name, ()), reissue=reissue)
+        if order is not None:
+            orders.append(order)
+    return orders
 
 
 def reissue_advice(reached: Mapping[str, HostFacts], survivor: str, host: str) -> list[Problem]:
     """Offer to replace a host's unusable certificates. Returns nothing if they are usable or no host can sign."""
     order = _order(reached, reached[survivor], reached[host], (), reissue=True)
-    if order is None or order.problems or not PAIRS.keys() & set(order.kinds):
+    if order is None:
         return []
+    if order.problems:
+        return []  # The advice would only lead to another refusal.
+    if PAIRS.keys().isdisjoint(order.kinds):
+        return []  # Only client certificates would be issued, and those do not keep the host from joining.
     summary = f"Its certificates are unusable. The CA on {order.authority} can sign new ones."
     return [Problem("certificate-reissue-possible", host, summary, _reissue_remedy(host))]
 
@@ -163,18 +199,23 @@ def _order(
     *,
     reissue: bool,
 ) -> CertificateOrder | None:
-    needed = {*(host.move.certificates if host.move else ())}
-    needed |= {*(_kinds_to_issue(host, survivor, reissue=reissue) if host.name != survivor.name else ())}
+    """Return the order for a host that joins or has a new address; None if it needs no certificate."""
+    needed = set(host.move.certificates if host.move else ())
     signer, faults = find_cluster_signer(reached, survivor)
-    if signer and host.name != survivor.name and host.certificates.file(PAIRS["server"].ca):
+    # The survivor does not join, so it needs certificates only for a new address.
+    if host.name != survivor.name:
+        needed.update(_kinds_to_issue(host, survivor, reissue=reissue))
         # etcd itself needs no client certificate, so a node joins without them if no host can sign.
-        needed |= {*clients_to_issue(host, bundle_of(survivor, "server"), reissue=reissue)}
-        needed |= begun_kinds(host) & CLIENTS.keys()
-    needed = {sharing for kind in needed for sharing in kinds_sharing_files(host, kind)}
+        # If etcd has no CA for its clients, it does not ask for them.
+        if signer and host.certificates.file(PAIRS["server"].ca):
+            needed.update(clients_to_issue(host, bundle_of(survivor, "server"), reissue=reissue))
+            needed.update(begun_kinds(host) & CLIENTS.keys())
+    needed = add_kinds_sharing_files(host, needed)
     kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
     if not kinds:
         return None
     signers = dict.fromkeys(kinds, signer) if signer else {}
+    # These replace certificates that work, so each keeps its own CA. The peers' CA may not be the one that clients trust.
     if host.move and all(_is_from_cluster(host, kind, survivor) for kind in kinds):
         signers, faults = find_signers(host, kinds, reached)
     bundles, problems = _ca_bundles(host, survivor, signers, kinds, reissue=reissue)
@@ -199,25 +240,30 @@ def new_order(
 ) -> CertificateOrder:
     """Return an order for certificates that cover `names` too. They inherit from old ones that `member` trusts."""
     contents = []
+    files = []
     for kind in kinds:
         content = plan_content(host, kind, trust_of(member, kind, reached.values()), names, reached.values())
-        if kind in signers:
+        if kind in signers:  # An order without a signer is made too, to report its problems.
             content = add_chain(content, chain_in_file(host, kind), signers[kind].chain)
         contents.append((kind, content))
+        paths = paths_of(host, kind)
+        files.append((paths.certificate, paths.key, paths.bundle))
+    ca_keys = [(kind, signer.key, as_pem([signer.certificate])) for kind, signer in signers.items() if signer.key]
     return CertificateOrder(
         host=host.name,
         kinds=kinds,
-        files=tuple(paths_of(host, kind) for kind in kinds),
+        files=tuple(files),
         trusted=(),
         authority=next((signer.host for signer in signers.values()), ""),
         common_name=common_name_of(host),
         names=san_entries(host, names),
-        ca_keys=tuple((kind, one.key, as_pem([one.certificate])) for kind, one in signers.items() if one.key),
+        ca_keys=tuple(ca_keys),
         contents=tuple(contents),
     )
 
 
 def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> Iterator[Problem]:
+    """Yield why an order cannot be carried out, apart from a missing signer."""
     host = reached[order.host]
     if not host.ca.has_openssl:
         summary = (
@@ -227,7 +273,7 @@ def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> It
     if order.authority:
         yield from _check_signers_clock(order, reached)
     for common_name, names in dict.fromkeys(order.subject(kind) for kind in order.kinds if kind in PAIRS):
-        if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
+        if not _can_certify(common_name, names):
             yield Problem(
                 "certificate-name-invalid",
                 host.name,
@@ -236,17 +282,31 @@ def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> It
             )
 
 
+def _can_certify(common_name: str, names: Sequence[str]) -> bool:
+    if not names:
+        return False  # Peers and clients look for the member's address in the SAN.
+    if len(common_name) > MAX_COMMON_NAME:
+        return False  # openssl would reject the request in the middle of the run.
+    # The names are written into openssl's configuration, where a comma or a dollar sign has a meaning.
+    return all(_SAFE_NAME.fullmatch(name) for name in names)
+
+
 def _check_signers_clock(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> list[Problem]:
     """Compare the signer's clock with the hosts' and the control node's. It sets the dates of the new certificates."""
     signer = reached[order.authority]
     problems = []
-    for other in reached.values() if order.is_renewal else [reached[order.host]]:
+    # A repair replaces the certificates of members. Any peer to which the new ones are not valid yet would reject them.
+    compared = list(reached.values()) if order.is_renewal else [reached[order.host]]
+    for other in compared:
         ahead = signer.machine.seconds_ahead_of(other.machine)
-        if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other.name == order.host else TOLERANCE_SECONDS):
+        # The host itself verifies its certificates within seconds of their signing, so its limit is stricter.
+        limit = MAX_CLOCK_SKEW_SECONDS if other.name == order.host else TOLERANCE_SECONDS
+        if abs(ahead) > limit:
             summary = (
                 f"The clock of {signer.name}, which signs the certificates, differs from its own by {ahead:+.0f} s."
             )
             problems.append(Problem("ca-clock-skew", other.name, summary, clock_advice(signer, other)))
+    # The hosts may agree and all be wrong. No correct clock would then accept the new certificates.
     return problems or check_clock(signer)
 
 
@@ -256,38 +316,50 @@ def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> t
     With `reissue`, return every configured kind if the host's certificates have any problem. A kubeadm node that
     lacks the CA's certificate gets them all too.
     """
-    files, conf = host.certificates, host.conf
     configured = configured_kinds(host)
-    if reissue and (
-        files.problems(conf, host.machine.time)
-        or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
-    ):
+    if reissue and _has_unusable_certificates(host, survivor):
         return tuple(configured)
     if host.ca.kubeadm and not all(_file(host, PAIRS[kind].ca).there for kind in configured):
         return tuple(configured)
     begun = begun_kinds(host)
-    return tuple(
-        k for k in configured if k in begun or not (_file(host, PAIRS[k].cert).there or _file(host, PAIRS[k].key).there)
-    )
+    kinds = []
+    for kind in configured:
+        pair = PAIRS[kind]
+        if kind in begun:
+            kinds.append(kind)  # The interrupted run may have installed the certificate without its key.
+        elif not _file(host, pair.cert).there and not _file(host, pair.key).there:
+            kinds.append(kind)  # If either file exists, it is the operator's, and is replaced only on request.
+    return tuple(kinds)
+
+
+def _has_unusable_certificates(host: HostFacts, survivor: HostFacts) -> bool:
+    if host.certificates.problems(host.conf, host.machine.time):
+        return True
+    # The files of another cluster fit each other, so only the survivor's can show that they are wrong.
+    return bool(trust_mismatch(host.certificates, host.name, survivor.certificates, survivor.name))
 
 
 def kinds_to_renew(moved: HostFacts) -> tuple[str, ...]:
     """Return the kinds whose certificate lacks a moved host's new address, or that an interrupted run began to issue."""
-
-    def lacks_address(kind: str) -> bool:
-        chain = moved.certificates.certificates_in(PAIRS[kind].cert)
-        hosts = (urlsplit(url).hostname or "" for url in PAIRS[kind].urls_in(moved.conf))
-        return bool(chain) and not all(matches_name(name, names_in(chain[0])) for name in hosts)
-
-    return tuple(kind for kind in configured_kinds(moved) if kind in begun_kinds(moved) or lacks_address(kind))
+    kinds = []
+    for kind in configured_kinds(moved):
+        chain = chain_in_file(moved, kind)
+        lacks_address = bool(chain and missing_names(moved, kind, chain[0]))
+        if lacks_address or kind in begun_kinds(moved):
+            kinds.append(kind)
+    return tuple(kinds)
 
 
 def _names_to_keep(host: HostFacts) -> set[str]:
     """Return the names in a moved host's certificates, which clients may use, without its old addresses."""
     if host.move is None:
         return set()
-    leaves = (leaf for pair in PAIRS.values() for leaf in host.certificates.certificates_in(pair.cert)[:1])
-    return {name for leaf in leaves for name in names_in(leaf)} - set(host.move.old)
+    names: set[str] = set()
+    for kind in PAIRS:
+        chain = chain_in_file(host, kind)
+        if chain:
+            names |= names_in(chain[0])
+    return names - set(host.move.old)
 
 
 def _file(host: HostFacts, setting: str) -> CertificateFile:
@@ -300,46 +372,64 @@ def _file(host: HostFacts, setting: str) -> CertificateFile:
 def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
     """Return the hosts that have the key of the CA that the survivor trusts, or a key that cannot be identified."""
     trusted = trust_of(survivor, "peer", reached.values()).authorities()
-    return {
-        name
-        for name, facts in reached.items()
-        if facts.ca.has_key and not (trusted and facts.ca.own and facts.ca.own not in trusted)
-    }
+    hosts = set()
+    for name, facts in reached.items():
+        if not facts.ca.has_key:
+            continue
+        # Unless both certificates are known, this may be the only key of the cluster's CA.
+        can_compare = bool(trusted and facts.ca.own)
+        if not can_compare or facts.ca.own in trusted:
+            hosts.add(name)
+    return hosts
 
 
-def find_cluster_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[Signer | None, list[str]]:
+def find_cluster_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> SignerSearch:
     """Return what can sign with a CA that the survivor trusts, or else the faults of each CA found."""
     trust = trust_of(survivor, "peer", reached.values())
+    # The CA of the survivor's own certificate is tried first, so that a rebuilt host gets the chain of the others.
     in_use = _direct_issuers(trust.authorities(), [survivor], "peer")
     signer, faults = find_signer(reached.values(), in_use, survivor.name, trust)
     if signer is None:
         signer, faults = find_signer(reached.values(), trust.authorities(), survivor.name, trust)
+    # Without a bundle, every key looks like that of a foreign CA, which would blame the wrong file.
     if faults and not trust.bundle:
         setting = survivor.conf.spell(PAIRS["peer"].ca)
         faults = [f"The CA that {survivor.name} trusts is unknown, because its {setting} is unset or unreadable."]
-    return signer, faults
+    return SignerSearch(signer, faults)
 
 
-def find_signers(
-    host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]
-) -> tuple[dict[str, Signer], list[str]]:
+def find_signers(host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]) -> SignersSearch:
     """Return a signer for each kind to replace, all on one host, or else the faults of the keys found."""
-    trusts = {kind: trust_of(host, kind, reached.values()) for kind in sorted(kinds)}
-    acceptable = {kind: _acceptable_signers(host, kind, trust, reached) for kind, trust in trusts.items()}
-    preferred = {kind: _direct_issuers(cas, reached.values(), kind) or cas for kind, cas in acceptable.items()}
-    all_faults: list[str] = []
-    for candidates in (preferred, acceptable):
-        all_faults = []
-        for facts in reached.values():
-            signers = {}
-            for kind, trust in trusts.items():
-                signer, faults = find_signer([facts], candidates[kind], "every member", trust)
-                all_faults += faults
-                if signer:
-                    signers[kind] = signer
-            if len(signers) == len(trusts):
-                return signers, []
-    return {}, list(dict.fromkeys(all_faults))
+    trusts = {}
+    acceptable = {}
+    preferred = {}
+    for kind in sorted(kinds):
+        trusts[kind] = trust_of(host, kind, reached.values())
+        acceptable[kind] = _acceptable_signers(host, kind, trusts[kind], reached)
+        # Clients evidently trust a CA whose certificates are in use. That is unknown of the others in the bundle.
+        in_use = _direct_issuers(acceptable[kind], reached.values(), kind)
+        preferred[kind] = in_use or acceptable[kind]
+    search = _find_signing_host(reached.values(), preferred, trusts)
+    if search.signers:
+        return search
+    return _find_signing_host(reached.values(), acceptable, trusts)
+
+
+def _find_signing_host(
+    hosts: Iterable[HostFacts], candidates: Mapping[str, Sequence[x509.Certificate]], trusts: Mapping[str, Trust]
+) -> SignersSearch:
+    """Return the signers of the first host that can sign every kind, because an order is signed on one host."""
+    all_faults = []
+    for facts in hosts:
+        signers = {}
+        for kind, trust in trusts.items():
+            search = find_signer([facts], candidates[kind], "every member", trust)
+            all_faults += search.faults
+            if search.signer:
+                signers[kind] = search.signer
+        if len(signers) == len(trusts):
+            return SignersSearch(signers, [])
+    return SignersSearch({}, list(dict.fromkeys(all_faults)))
 
 
 def _acceptable_signers(
@@ -350,13 +440,21 @@ def _acceptable_signers(
     The CA of the old certificate signs again, because clients may trust no other. Once it has expired, one above it may.
     """
     candidates = trust.authorities()
-    if issuers := _direct_issuers(candidates, [host], kind):
-        issuer = max(issuers, key=end_of)
-        above = trust.chain_of(issuer) if end_of(issuer) < host.machine.time else []
-        candidates = [ca for ca in candidates if ca in (*issuers, *above)]
+    issuers = _direct_issuers(candidates, [host], kind)
+    if issuers:
+        allowed = list(issuers)
+        # A renewed CA has several certificates, and has expired only if the last of them has.
+        newest = max(issuers, key=end_of)
+        if end_of(newest) < host.machine.time:
+            allowed += trust.chain_of(newest)
+        candidates = [authority for authority in candidates if authority in allowed]
     for member in reached.values():
-        if member.has_data and (bundle := bundle_of(member, kind)):
-            candidates = [ca for ca in candidates if _leads_to(trust.chain_of(ca), bundle)]
+        if not member.has_data:
+            continue  # An empty host with a foreign bundle must not keep the members from being repaired.
+        bundle = bundle_of(member, kind)
+        if not bundle:
+            continue  # An unset or unreadable bundle would rule out every CA.
+        candidates = [authority for authority in candidates if _leads_to(trust.chain_of(authority), bundle)]
     return candidates
 
 
@@ -368,7 +466,9 @@ def _direct_issuers(
     authorities: Sequence[x509.Certificate], hosts: Iterable[HostFacts], kind: str
 ) -> list[x509.Certificate]:
     """Return those of some CAs that have signed a certificate of these hosts."""
-    leaves = [leaf for host in hosts for leaf in chain_in_file(host, kind)[:1]]
+    leaves = []
+    for host in hosts:
+        leaves += chain_in_file(host, kind)[:1]
     return [authority for authority in authorities if any(has_issued(authority, leaf) for leaf in leaves)]
 
 
@@ -379,22 +479,30 @@ def no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str])
 
 def _ca_bundles(
     host: HostFacts, survivor: HostFacts, signers: Mapping[str, Signer], kinds: Iterable[str], *, reissue: bool
-) -> tuple[dict[str, str], list[Problem]]:
+) -> _Bundles:
     """Return the CA bundles to copy from the survivor, by path, and the problems of those that stay in place."""
-    bundles, problems = dict[str, str](), list[Problem]()
-    for kind in (kind for kind in kinds if kind in PAIRS):
+    bundles = {}
+    problems = []
+    for kind in kinds:
+        if kind not in PAIRS:
+            continue  # A client certificate has no bundle of its own.
         file = _file(host, PAIRS[kind].ca)
-        if file.there and (kind not in signers or set(signers[kind].chain) & set(bundle_of(host, kind))):
-            continue
-        if file.there and not reissue:
-            summary = f"{file.path} does not contain the CA that signs the new certificates."
-            remedy = f"{_reissue_remedy(host.name)}\nAlternatively, install the right CA bundle yourself."
-            problems.append(Problem("ca-bundle-mismatch", host.name, summary, remedy))
-            continue
+        if file.there:
+            if kind not in signers:
+                continue  # There is no CA to look for, which is reported already.
+            if set(signers[kind].chain) & set(bundle_of(host, kind)):
+                continue  # The host trusts the signer.
+            if not reissue:
+                # The host may belong to another cluster, so only the operator may change whom it trusts.
+                summary = f"{file.path} does not contain the CA that signs the new certificates."
+                remedy = f"{_reissue_remedy(host.name)}\nAlternatively, install the right CA bundle yourself."
+                problems.append(Problem("ca-bundle-mismatch", host.name, summary, remedy))
+                continue
+        # The survivor may have no CA for its clients.
         source = survivor.certificates.file(PAIRS[kind].ca) or survivor.certificates.file(PAIRS["peer"].ca)
         if source:  # Without one there is no signer either, which is reported.
             bundles[file.path] = source.pem.decode("ascii", "replace")
-    return bundles, list(dict.fromkeys(problems))  # both kinds usually share one bundle
+    return _Bundles(bundles, list(dict.fromkeys(problems)))  # Both kinds usually share one bundle.
 
 
 def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissue: bool) -> list[str]:
@@ -411,22 +519,23 @@ def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissu
 
 def find_signer(
     hosts: Iterable[HostFacts], candidates: Sequence[x509.Certificate], truster: str, trust: Trust
-) -> tuple[Signer | None, list[str]]:
+) -> SignerSearch:
     """Return the first signer for one of the CAs that the host `truster` accepts, or else the faults of each key found."""
     faults = []
     for facts in hosts:
-        for found in _signers_or_faults(facts, candidates, truster):
-            if isinstance(found, str):
-                faults.append(f"{facts.name}: {found}")
+        for signer_or_fault in _signers_or_faults(facts, candidates, truster):
+            if isinstance(signer_or_fault, str):
+                faults.append(f"{facts.name}: {signer_or_fault}")
                 continue
-            chain = trust.chain_of(found.certificate)
-            invalid = next((ca for ca in chain if not is_valid(ca, facts.machine.time)), None)
-            if invalid is None:
-                return replace(found, chain=tuple(chain)), []
-            faults.append(
-                f"{facts.name}: The CA above it, {invalid.subject.rfc4514_string()!r}, {_describe_dates(invalid)}"
-            )
-    return None, faults
+            signer = signer_or_fault
+            chain = trust.chain_of(signer.certificate)
+            # A valid CA below an expired root can sign, but nobody would accept the result.
+            invalid = [authority for authority in chain if not is_valid(authority, facts.machine.time)]
+            if not invalid:
+                return SignerSearch(replace(signer, chain=tuple(chain)), [])
+            subject = invalid[0].subject.rfc4514_string()
+            faults.append(f"{facts.name}: The CA above it, {subject!r}, {_describe_dates(invalid[0])}")
+    return SignerSearch(None, faults)
 
 
 def _describe_dates(authority: x509.Certificate) -> str:
@@ -434,39 +543,50 @@ def _describe_dates(authority: x509.Certificate) -> str:
 
 
 def _signers_or_faults(facts: HostFacts, trusted: Sequence[x509.Certificate], truster: str) -> Iterator[Signer | str]:
-    # A CA that has a database must record what it signs, so its key is never used directly.
-    is_installers = facts.ca.has_key and not {ca.CONFIG, ca.DATABASE} <= set(facts.ca.missing)
-    if is_installers:
-        if faults := facts.ca.faults(facts.machine.time):
+    """Yield, for each CA key on a host, a signer or the reasons why it cannot sign."""
+    # If only one of these files is missing, it is a damaged CA of the installer. Without both, it is a plain key.
+    is_plain_key = ca.CONFIG in facts.ca.missing and ca.DATABASE in facts.ca.missing
+    has_installers_ca = facts.ca.has_key and not is_plain_key
+    if has_installers_ca:
+        faults = facts.ca.faults(facts.machine.time)
+        certificate = facts.ca.own
+        if faults:
             yield from faults
-        elif (own := facts.ca.own) is not None and own in trusted:
-            yield Signer(facts.name, own)
+        elif certificate is not None and certificate in trusted:
+            yield Signer(facts.name, certificate)
         else:
             yield f"This CA is not the one that {truster} trusts."
     for key in facts.ca.keys:
-        if not (is_installers and key.path == ca.KEY):
-            yield _plain_signer(facts, key, trusted, truster)
+        if has_installers_ca and key.path == ca.KEY:
+            continue  # A CA that has a database must record what it signs, so its key is never used directly.
+        yield _plain_signer(facts, key, trusted, truster)
 
 
 def _plain_signer(facts: HostFacts, key: CaKey, trusted: Sequence[x509.Certificate], truster: str) -> Signer | str:
+    """Return the signer for a key that has no database, or the reason why it cannot sign."""
     if not facts.ca.has_openssl:
         return "The openssl command is not installed."
     if not key.public:
         return f"{key.path} has a passphrase or is damaged."
-    own = [one for one in trusted if public_pem(one).split() == key.public.split()]
+    own = [authority for authority in trusted if has_public_key(authority, key.public)]
     if not own:
         return f"The CA that {truster} trusts is not the certificate of {key.path}."
-    if any((file := facts.certificates.file(pair.key)) and file.path == key.path for pair in PAIRS.values()):
-        return f"{key.path} is the key of a member's self-signed certificate."
-    if valid := [authority for authority in own if is_valid(authority, facts.machine.time)]:
-        return Signer(facts.name, max(valid, key=end_of), key.path)
-    return f"The CA {_describe_dates(own[0])}"
+    # A self-signed certificate in the bundle looks like a CA, but its key is one that a renewal replaces.
+    for pair in PAIRS.values():
+        member_key = facts.certificates.file(pair.key)
+        if member_key and member_key.path == key.path:
+            return f"{key.path} is the key of a member's self-signed certificate."
+    # A CA that was renewed with the same key may be in the bundle next to its expired certificate.
+    valid = [authority for authority in own if is_valid(authority, facts.machine.time)]
+    if not valid:
+        return f"The CA {_describe_dates(own[0])}"
+    return Signer(facts.name, max(valid, key=end_of), key.path)
 
 
-def explain_no_signer(faults: Sequence[str], directory: str = ca.FOLDER) -> tuple[str, str]:
+def explain_no_signer(faults: Sequence[str], directory: str = ca.FOLDER) -> Explanation:
     if faults:
-        return "\n".join(["The CA cannot sign.", *faults]), "Repair the CA."
-    return (
+        return Explanation("\n".join(["The CA cannot sign.", *faults]), "Repair the CA.")
+    return Explanation(
         f"No reachable host has the CA's key, {directory}/ca.key.",
         f"Bring the CA's host back, or restore {directory} from a backup to a reachable host, with its owners and modes.",
     )

@@ -36,6 +36,7 @@ def describe_expired(host: HostFacts, listing: str, renewed: Collection[str]) ->
     for line in listing.splitlines():
         encoded, _, path = line.partition(" ")
         if path not in renewed:
+            # These files are not etcd's, so a damaged one must not stop the run.
             with suppress(ValueError, x509.InvalidVersion):
                 leaves[path] = x509.load_der_x509_certificate(base64.b64decode(encoded))
     return describe_expired_clients(host.name, leaves, host.certificates, clock_of(host))

@@ -35,7 +35,8 @@ def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> li
     for kind in order.kinds:
         content = order.content(kind)
         wanted = (content.common_name, content.names, joiner.issuing.request(kind), content.usages)
-        if key := order.ca_key(kind):
+        key = order.ca_key(kind)
+        if key:
             changes.append(SignWithKey(authority.name, *key, *wanted))
         else:
             changes.append(SignRequest(authority.name, kind, *wanted))
@@ -49,27 +50,34 @@ def deliver(facts: HostFacts, order: CertificateOrder, signed: Mapping[str, str]
         content = order.content(kind)
         chain = signed[kind] + content.chain
         changes.append(WriteFile(facts.name, f"{FOLDER}/{kind}.crt", chain, mode="0600", is_generated=True))
+        # `install` verifies a chain against its root too.
         if content.chain:
             changes.append(WriteFile(facts.name, _root_path(kind), content.root, mode="0600", is_generated=True))
-    return changes + [
-        WriteFile(facts.name, f"{FOLDER}/{_ca_name(number)}", text, mode="0600")
-        for number, (_, text) in enumerate(order.trusted)
-    ]
+    for number, (_, bundle) in enumerate(order.trusted):
+        changes.append(WriteFile(facts.name, f"{FOLDER}/{_ca_name(number)}", bundle, mode="0600"))
+    return changes
 
 
 def install(facts: HostFacts, order: CertificateOrder, recovery: str) -> list[Change]:
     """Install the files at the paths in etcd's settings. Replaced files are saved."""
     ca_files = {path: _ca_name(number) for number, (path, _) in enumerate(order.trusted)}
-    pairs, issuers = list[tuple[str, str]](), list[tuple[str, str]]()
+    pairs: list[tuple[str, str]] = []
+    issuers: list[tuple[str, str]] = []
     for kind, (cert, key, trusted) in zip(order.kinds, order.files, strict=True):
         # If the server has the peer's certificate or key file, it gets the peer's certificate, which has both usages.
         source = "peer" if "peer" in order.kinds and "peer" in kinds_sharing_files(facts, kind) else kind
-        pairs += [one for one in ((f"{source}.crt", cert), (f"{source}.key", key)) if one not in pairs]
+        for pair in ((f"{source}.crt", cert), (f"{source}.key", key)):
+            if pair not in pairs:
+                pairs.append(pair)
+        # The certificate is verified against the bundle that etcd is going to have, which may not be in place yet.
         issuers.append((kind, f"{FOLDER}/{ca_files[trusted]}" if trusted in ca_files else trusted))
+        # etcd's bundle may have an intermediate CA that the chain lacks. A client that trusts only the root does not.
         if order.content(kind).chain:
             issuers.append((kind, _root_path(kind)))
     pairs += [(name, path) for path, name in ca_files.items()]
-    owner, aside = facts.unit.user or "root", replaced_directory(recovery, facts)
+    owner = facts.unit.user or "root"
+    aside = replaced_directory(recovery, facts)
+    # Other programs may read a member's files, and must not lose them. A join corrects only access that is wrong.
     keeps_access = tuple(path for _, path in pairs if order.is_renewal or _has_right_access(facts, path))
     return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, aside, keeps_access)]
 
@@ -83,8 +91,10 @@ def _has_right_access(facts: HostFacts, path: str) -> bool:
 
 def roll_back(facts: HostFacts) -> list[Change]:
     """Undo `install`, if it was started. Issued certificates stay in the CA's database."""
-    if not facts.issuing.there or facts.marker is None:
+    if not facts.issuing.there:
         return []
+    if facts.marker is None:
+        return []  # Only the marker names the recovery, and so the directory with the replaced files.
     return [
         RestoreCertificates(facts.name, replaced_directory(facts.marker.recovery, facts)),
         RemoveCertificateRequests(facts.name),

@@ -82,7 +82,10 @@ class CertificateRepair(Repair):
     @property
     def _only_restarts(self) -> bool:
         work = self.work if self.applies() else self._pending()
-        return work is not None and _ONLY_RESTARTS in dict(work.details) and not self._find_faulty()
+        if work is None or _ONLY_RESTARTS not in dict(work.details):
+            return False
+        # The marker keeps that key, even if a certificate has become faulty since the first run.
+        return not self._find_faulty()
 
     def find(self) -> Collection[str]:
         return [*self._find_faulty(), *rules.find_outdated(self.run.reached), *self._find_expiring()]
@@ -94,14 +97,20 @@ class CertificateRepair(Repair):
         return [name for name, facts in self.run.reached.items() if facts.has_data and rules.find_expiring(facts, days)]
 
     def _find_faulty(self) -> list[str]:
-        """Return the present and future members whose faults a CA can correct. An interrupted join finishes its own."""
+        """Return the present and future members whose faults a CA can correct."""
         reached = self.run.reached
-        return [
-            name
-            for name, facts in reached.items()
-            if (facts.has_data or may_join(self.run.inventory, name)) and not begun_kinds(facts)
-            if rules.find_faults(facts, reached) and not rules.check_can_replace(facts, reached)
-        ]
+        faulty = []
+        for name, facts in reached.items():
+            if not facts.has_data and not may_join(self.run.inventory, name):
+                continue  # This host stays out of the cluster.
+            if begun_kinds(facts):
+                continue  # An interrupted join finishes its own certificates, and an interrupted repair is in the marker.
+            if not rules.find_faults(facts, reached):
+                continue
+            if rules.check_can_replace(facts, reached):
+                continue  # The diagnosis must not count on new certificates. `conclude` says why there will be none.
+            faulty.append(name)
+        return faulty
 
     def details(self) -> Mapping[str, str]:
         """Return whose peer certificate is faulty. A resumed run sees only the new file, which etcd may not be using."""
@@ -114,7 +123,12 @@ class CertificateRepair(Repair):
         expiring = self._find_expiring()
         for name in expiring:
             details[_EXPIRING + name] = "yes"
-        if rules.find_outdated(reached) and not (self._find_faulty() or expiring or self._recorded()):
+        if not rules.find_outdated(reached):
+            return details
+        if self._find_faulty() or expiring:
+            return details  # This run issues certificates too.
+        # If a repair is recorded, it may itself have installed the files that etcd has not loaded.
+        if not self._recorded():
             details[_ONLY_RESTARTS] = "yes"
         return details
 
@@ -123,7 +137,8 @@ class CertificateRepair(Repair):
 
         A running member that outdated peers keep out is included, because it only has to be waited for.
         """
-        work, reached = self._pending(), self.run.reached
+        work = self._pending()
+        reached = self.run.reached
         if work is None:
             return {}
         hosts = set(work.hosts)
@@ -131,102 +146,135 @@ class CertificateRepair(Repair):
             hosts.update(name for name, facts in reached.items() if facts.has_data and not is_stopped(facts))
         return {name: tuple(configured_kinds(facts)) for name, facts in reached.items() if name in hosts}
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""
-        if (work := self._pending()) is None:
-            return found
-        if found.problems and all(one.code == _WRITING and one.host in work.hosts for one in found.problems):
-            found = self._diagnose_hidden_quorum(found)
-        found = super().diagnose(found)
-        if not found.down and found.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
+        work = self._pending()
+        if work is None:
+            return diagnosis
+        if _is_refused_only_for_writes(diagnosis, work):
+            diagnosis = self._diagnose_hidden_quorum(diagnosis)
+        diagnosis = super().diagnose(diagnosis)
+        if not diagnosis.down and diagnosis.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
             # A member with only an outdated peer CA still serves its clients, and must restart too.
-            serving = [name for name in rules.find_outdated(self.run.reached) if name in found.members]
-            found = replace(found, to_start=tuple(dict.fromkeys((*found.to_start, *serving))))
-        if found.verdict is not Verdict.RESTARTABLE or not (running := unresponsive_members(found, self.run.reached)):
-            return found
-        # While clients write, each survey finds another WAL the newest. That must not void the confirmation.
-        reached, named = self.run.reached, self.run.inventory.etcd.survivor
-        first = max(running, key=lambda name: (bool(reached[name].own_marker), name == named))
+            serving = [name for name in rules.find_outdated(self.run.reached) if name in diagnosis.members]
+            return replace(diagnosis, to_start=tuple(dict.fromkeys((*diagnosis.to_start, *serving))))
+        if diagnosis.verdict is Verdict.RESTARTABLE:
+            return self._put_running_members_first(diagnosis, work)
+        return diagnosis
+
+    def _put_running_members_first(self, diagnosis: HostDiagnosis, work: RepairWork) -> HostDiagnosis:
+        """Adapt the plan of a restart to members that are running, and may have a quorum that cannot be queried."""
+        reached = self.run.reached
+        running = unresponsive_members(diagnosis, reached)
+        if not running:
+            return diagnosis
+        survivor = diagnosis.survivor
+        if survivor in running:
+            # While clients write, each survey finds another WAL the newest. That must not void the confirmation.
+            # So take a host that has a marker, or else the one that the inventory names, or else the first.
+            named = self.run.inventory.etcd.survivor
+            survivor = max(running, key=lambda name: (bool(reached[name].own_marker), name == named))
+        # If every member needs the repair, waiting cannot show a quorum. Otherwise the sound ones may be about to
+        # elect a leader, which would void the confirmation.
+        is_settling = diagnosis.settling and not set(diagnosis.members).issubset(self.find())
         # A host that is neither a member nor fenced must not become able to connect.
-        own = replace(work, hosts=tuple(n for n in work.hosts if n in (*found.members, *found.others, *found.joiners)))
+        accounted_for = {*diagnosis.members, *diagnosis.others, *diagnosis.joiners}
+        narrowed = replace(work, hosts=tuple(name for name in work.hosts if name in accounted_for))
         return replace(
-            found,
-            survivor=first if found.survivor in running else found.survivor,
-            to_start=tuple(dict.fromkeys((*running, *found.to_start))),
-            settling=found.settling and not set(found.members) <= set(self.find()),
-            repairs=(*found.repairs[:-1], own),
+            diagnosis,
+            survivor=survivor,
+            to_start=tuple(dict.fromkeys((*running, *diagnosis.to_start))),
+            settling=is_settling,
+            repairs=(*diagnosis.repairs[:-1], narrowed),  # `Repair.diagnose` has appended this repair's work.
         )
 
-    def _diagnose_hidden_quorum(self, found: HostDiagnosis) -> HostDiagnosis:
+    def _diagnose_hidden_quorum(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Return a diagnosis that only replaces the running members' certificates, and changes no membership.
 
         Their writes show that they have a quorum, but also keep the survey from reading their member list.
         """
-        reached, hosts = self.run.reached, self.run.inventory.host_names
-        running = {n: f.data for n, f in reached.items() if f.processes and f.data and not f.data.unwritten}
-        is_one_cluster = len({data.cluster_id for data in running.values()} - {None}) == 1
-        if not is_one_cluster or any(f.forced or (f.marker and f.marker.forces) for f in reached.values()):
-            return found
+        running = {}
+        for name, facts in self.run.reached.items():
+            if facts.forced or (facts.marker and facts.marker.forces):
+                return diagnosis  # A forced member writes by itself, so the writes would not show the old quorum.
+            # A host that has lost its data creates an unwritten WAL with its old IDs, and must not count as a member.
+            if facts.processes and facts.data and not facts.data.unwritten:
+                running[name] = facts.data
+        cluster_ids = {data.cluster_id for data in running.values()} - {None}
+        if len(cluster_ids) != 1:
+            return diagnosis  # It is not established that these members belong together.
         members = tuple(running)
         return replace(
-            found,
+            diagnosis,
             verdict=Verdict.RESTARTABLE,
             proof=("No member accepts a new connection, but etcd keeps writing, so the cluster has quorum.",),
             survivor=members[0],
             possible_loss=NO_LOSS,
             members=members,
             to_start=members,
-            missing=tuple(name for name in hosts if name not in members),
+            missing=tuple(name for name in self.run.inventory.host_names if name not in members),
             down=True,
             may_continue=True,
             problems=(),
             advice=(),
         )
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the orders. If certificates are a reason to refuse, also say why they cannot be issued again."""
-        if any(work.name == self.name for work in found.repairs):
-            found = found.with_plan(Renewal(self._orders(found), self._serving_renewals(found), self._postponed(found)))
+        if any(work.name == self.name for work in diagnosis.repairs):
+            renewal = Renewal(self._orders(diagnosis), self._serving_renewals(diagnosis), self._postponed(diagnosis))
+            diagnosis = diagnosis.with_plan(renewal)
+        # A renewal that has begun is not refused. It postpones the restarts that are no longer safe.
         if self.run.request.renew_certificates and not self._recorded():
-            found = found.refused(self._check_renewal(found))
-        found, reached = super().conclude(found), self.run.reached
-        blamed = [one.host for one in found.problems if one.code in (*self.corrects, _WRITING) and one.host in reached]
-        for facts in (reached[name] for name in blamed):
-            clock = [problem for problem in check_certificates(facts) if problem in check_clock(facts)]
-            found = found.refused(clock or rules.check_can_replace(facts, reached))
-        return found
+            diagnosis = diagnosis.refused(self._check_renewal(diagnosis))
+        diagnosis = super().conclude(diagnosis)
+        blamed = [problem.host for problem in diagnosis.problems if problem.code in (*self.corrects, _WRITING)]
+        for name in blamed:
+            if name in self.run.reached:
+                diagnosis = diagnosis.refused(self._explain_not_replaced(self.run.reached[name]))
+        return diagnosis
 
-    def _serving_renewals(self, found: HostDiagnosis) -> tuple[str, ...]:
+    def _explain_not_replaced(self, facts: HostFacts) -> list[Problem]:
+        # If a wrong clock makes the dates look wrong, the operator has to correct the clock, and needs no CA.
+        wrong_clock = [problem for problem in check_certificates(facts) if problem in check_clock(facts)]
+        return wrong_clock or rules.check_can_replace(facts, self.run.reached)
+
+    def _serving_renewals(self, diagnosis: HostDiagnosis) -> tuple[str, ...]:
         """Return the members that get new certificates while they serve. If quorum is lost, there is none to keep."""
-        if found.verdict is Verdict.LOST:
+        if diagnosis.verdict is Verdict.LOST:
             return ()
-        return tuple(name for name in _expiring_hosts(self.work) if name in (*found.members, *found.to_start))
+        return tuple(name for name in _expiring_hosts(self.work) if name in (*diagnosis.members, *diagnosis.to_start))
 
-    def _postponed(self, found: HostDiagnosis) -> tuple[str, ...]:
+    def _postponed(self, diagnosis: HostDiagnosis) -> tuple[str, ...]:
         """Return the members that a resumed renewal must not restart. A refusal would also block the cluster's repair."""
         if not self._recorded():
-            return ()
+            return ()  # `_check_renewal` refuses a new renewal instead.
         reached = self.run.reached
-        is_whole = not (found.to_start or found.joiners or found.removals or found.missing)
-        restarted = [name for name in self._serving_renewals(found) if rules.needs_restart(reached[name])]
-        return tuple(name for name in restarted if not (is_whole and would_restart_unchanged(reached[name])))
+        restarted = [name for name in self._serving_renewals(diagnosis) if rules.needs_restart(reached[name])]
+        if _changes_members(diagnosis) or diagnosis.missing:
+            return tuple(restarted)  # The cluster is not whole, so any restart could cost the quorum.
+        return tuple(name for name in restarted if not would_restart_unchanged(reached[name]))
 
-    def _check_renewal(self, found: HostDiagnosis) -> Iterator[Problem]:
+    def _check_renewal(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield why a requested renewal must not begin."""
         reached = self.run.reached
         expiring = _expiring_hosts(self.work)
-        with_certificates = [reached[name] for name in found.members if configured_kinds(reached[name])]
-        if clocks := [problem for facts in with_certificates for problem in check_clock(facts)]:
-            yield from clocks
-            return
-        for name in found.members:
+        wrong_clocks = []
+        for name in diagnosis.members:
+            if configured_kinds(reached[name]):
+                wrong_clocks += check_clock(reached[name])
+        if wrong_clocks:
+            yield from wrong_clocks
+            return  # Every check below depends on the date.
+        for name in diagnosis.members:
             yield from rules.check_ca_lasts(reached[name], CERTIFICATE_DAYS, reached)
             if not expiring:
+                # The run would report success without renewing anything. If it has work, these must not block that.
                 yield from rules.check_foreign_expiring(reached[name], CERTIFICATE_DAYS)
         if not expiring:
             return
-        changes_members = found.to_start or found.joiners or found.removals
-        if found.verdict is not Verdict.UNFINISHED or changes_members:
+        # The pending repair has turned the verdict of a healthy cluster into UNFINISHED.
+        if diagnosis.verdict is not Verdict.UNFINISHED or _changes_members(diagnosis):
             summary = "Certificates are renewed before they expire only while every member is healthy."
             command = invocation.plain("recovery", self.run.request.decisions)
             yield Problem("renewal-unsafe", "", summary, f"Recover the cluster first:\n  {command}")
@@ -241,27 +289,37 @@ class CertificateRepair(Repair):
                 remedy = f"Correct what the checks report for this host, then rerun:\n  {invocation.plain('checks')}"
                 yield Problem("renewal-unsafe", name, summary, remedy)
 
-    def _orders(self, found: HostDiagnosis) -> tuple[CertificateOrder, ...]:
+    def _orders(self, diagnosis: HostDiagnosis) -> tuple[CertificateOrder, ...]:
+        """Return all orders of the run, beginning with those of the hosts that join or have a new address."""
         run = self.run
-        if found.survivor not in run.reached:
-            return ()
+        if diagnosis.survivor not in run.reached:
+            return ()  # The diagnosis has found no member to keep.
         orders = rules.add_renewals(run.orders(), run.reached, self.work.hosts, run.client_names, self._days)
         return tuple(orders[name] for name in dict.fromkeys((*run.certified_hosts, *orders)) if name in orders)
 
-    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield why the certificates cannot be issued, and what would still be wrong with them."""
-        reached, orders = self.run.reached, found.plan(Renewal).orders
-        yield from (problem for order in orders if order.is_renewal for problem in order.problems)
-        for facts in (reached[name] for name in self.work.hosts):
-            kinds = rules.kinds_to_replace(facts, reached).union(facts.move.certificates if facts.move else ())
-            kinds.update(kind for order in orders if order.host == facts.name for kind in order.kinds)
-            yield from facts.certificates.problems(
-                facts.conf, facts.machine.time, but=kinds & set(PAIRS), host=facts.name
-            )
+        reached = self.run.reached
+        orders = diagnosis.plan(Renewal).orders
+        for order in orders:
+            if order.is_renewal:  # A problem of a join only leaves that host out.
+                yield from order.problems
+        for name in self.work.hosts:
+            facts = reached[name]
+            # Whatever gets a new certificate in this run, for any reason, is no obstacle.
+            replaced = rules.kinds_to_replace(facts, reached)
+            if facts.move:
+                replaced.update(facts.move.certificates)
+            for order in orders:
+                if order.host == name:
+                    replaced.update(order.kinds)
+            yield from facts.certificates.problems(facts.conf, facts.machine.time, but=replaced & set(PAIRS), host=name)
 
     def findings(self) -> Iterator[Problem]:
         reached = self.run.reached
-        for name in (name for name in self.work.hosts if name in reached):
+        for name in self.work.hosts:
+            if name not in reached:
+                continue  # The marker may name a host that has become unreachable.
             faults = [*rules.find_faults(reached[name], reached), *rules.find_expiring(reached[name], self._days)]
             yield from (Problem(fault.code, name, fault.summary) for fault in faults)
             yield from check_files_loaded(reached[name])
@@ -279,11 +337,14 @@ class CertificateRepair(Repair):
         yield from super().consequences()
         faults = list(self.findings())
         for name in dict.fromkeys(fault.host for fault in faults):
-            yield "Fault", f"{name}. {' '.join(fault.summary for fault in faults if fault.host == name)}"
-        found = self.run.current_diagnosis
-        running = list(dict.fromkeys((*unresponsive_members(found, self.run.reached), *expiring_members(found))))
+            summaries = [fault.summary for fault in faults if fault.host == name]
+            yield "Fault", f"{name}. {' '.join(summaries)}"
+        diagnosis = self.run.current_diagnosis
+        running = list(
+            dict.fromkeys((*unresponsive_members(diagnosis, self.run.reached), *expiring_members(diagnosis)))
+        )
         later = "A restart is not safe now. Once every member is healthy, restart etcd there, and ask for the renewal again."
-        yield from about(found.plan(Renewal).postponed, "Not renewed", later)
+        yield from about(diagnosis.plan(Renewal).postponed, "Not renewed", later)
         restarted = [name for name in running if rules.needs_restart(self.run.reached[name])]
         left = [name for name in running if name not in restarted]
         yield from about(left, "Running", "etcd will read the new certificates without a restart.")
@@ -295,10 +356,13 @@ class CertificateRepair(Repair):
             yield from describe_companions(self.run, restarted)
 
     def _describe_pause(self) -> str:
-        if self._serving_renewals(self.run.current_diagnosis) and not can_spare_a_member(self.run, Moment.AFTER_STARTS):
+        """Return the warning that the restarts interrupt writes; empty if they do not."""
+        diagnosis = self.run.current_diagnosis
+        # This comes first, because `_has_quorum_without_restarted` does not count the restarts of a renewal.
+        if self._serving_renewals(diagnosis) and not can_spare_a_member(self.run, Moment.AFTER_STARTS):
             return PAUSE_NOTICE
-        if self.run.current_diagnosis.down and not self._has_running_majority():
-            return ""
+        if diagnosis.down and not self._has_running_majority():
+            return ""  # There is no quorum, and so no writes to interrupt.
         if self._has_quorum_without_restarted():
             return ""
         if not can_spare_a_member(self.run, Moment.AFTER_STARTS):
@@ -309,14 +373,20 @@ class CertificateRepair(Repair):
 
     def _has_quorum_without_restarted(self) -> bool:
         """Return whether the members that serve, and need no restart, are enough for a quorum."""
-        found, reached = self.run.current_diagnosis, self.run.reached
-        listed = None if found.down else reached[found.survivor].api.members
-        untouched = set(found.members) - set(rules.find_outdated(reached))
-        return listed is not None and len(untouched) >= listed.quorum
+        diagnosis = self.run.current_diagnosis
+        if diagnosis.down:
+            return False  # No member is known to serve.
+        member_list = self.run.reached[diagnosis.survivor].api.members
+        if member_list is None:
+            return False  # The size of a quorum is unknown.
+        untouched = set(diagnosis.members) - set(rules.find_outdated(self.run.reached))
+        return len(untouched) >= member_list.quorum
 
     def with_old_peer_certificate(self) -> set[str]:
         """Return the running members that use a faulty peer certificate until they restart."""
-        reached, faulty = self.run.reached, {*dict(self.work.details), *self.details()}
+        reached = self.run.reached
+        # Once the file has been replaced, only the marker remembers that it was faulty.
+        faulty = {*dict(self.work.details), *self.details()}
         running = unresponsive_members(self.run.current_diagnosis, reached)
         return {name for name in running if name in faulty and rules.needs_restart(reached[name])}
 
@@ -325,8 +395,12 @@ class CertificateRepair(Repair):
 
         Unless a quorum is known to exist, they must not hold an election without a member that may have the newest WAL.
         """
-        is_down = self.run.current_diagnosis.down
-        return not is_down or (self._has_running_majority() and not self.with_old_peer_certificate())
+        if not self.run.current_diagnosis.down:
+            return True  # A quorum responds, and the started members follow its leader.
+        if not self._has_running_majority():
+            return False  # There is no quorum to keep.
+        # The started members could not connect to such a member, and would hold the election without it.
+        return not self.with_old_peer_certificate()
 
     def can_serve_after_restart(self, name: str) -> bool:
         """Return whether this member will find a quorum, in which case it must serve before the next one stops.
@@ -334,19 +408,27 @@ class CertificateRepair(Repair):
         It may find none while a member that restarts later still uses a faulty peer certificate.
         """
         is_down = self.run.current_diagnosis.down
-        if not is_down and (self._has_quorum_without_restarted() or not rules.find_outdated(self.run.reached)):
-            return True
+        if not is_down:
+            if self._has_quorum_without_restarted():
+                return True
+            if not rules.find_outdated(self.run.reached):
+                return True  # No member of the serving quorum uses an old CA, so they all accept this one.
         hosts = self.run.inventory.host_names
         later = hosts[hosts.index(name) + 1 :]
-        return self.with_old_peer_certificate().isdisjoint(later) and (not is_down or self._has_running_majority())
+        if self.with_old_peer_certificate().intersection(later):
+            return False  # The run would wait for a quorum that only its own next restart can bring.
+        if is_down:
+            return self._has_running_majority()  # Otherwise there is no quorum until the stopped members start.
+        return True
 
     def _has_running_majority(self) -> bool:
         """Return whether enough members are running for a quorum, if none of them can be queried."""
         reached = self.run.reached
-        running = [reached[one] for one in self.run.current_diagnosis.members if not is_stopped(reached[one])]
+        running = [reached[name] for name in self.run.current_diagnosis.members if not is_stopped(reached[name])]
         on_disk = [facts.data for facts in running if facts.data]
         if any(data.busy for data in on_disk):  # The writes hide the member list, but show that there is a quorum.
             return True
+        # A member that lags may have an outdated member list.
         newest = max(on_disk, key=lambda data: data.last or (0, 0))
         voters = voter_ids_of(newest.members)
         return sum(data.node_id in voters for data in on_disk) >= quorum_of(len(voters))
@@ -354,32 +436,60 @@ class CertificateRepair(Repair):
     def is_past_no_return(self) -> bool:
         """Return whether a member serves, or has served, with new certificates. The old ones would take it down again."""
         reached = self.run.reached
-        return any(
-            (facts.api.is_healthy or not facts.issuing.there) and not rules.kinds_to_replace(facts, reached, self._days)
-            for name, facts in reached.items()
-            if name in self.work.hosts and not find_outdated_kinds(facts)
-        )
+        for name, facts in reached.items():
+            if name not in self.work.hosts:
+                continue
+            if find_outdated_kinds(facts):
+                continue  # Its process still uses the old files.
+            # The requests are removed only after the member has responded, so without them it has served before.
+            has_served = facts.api.is_healthy or not facts.issuing.there
+            if not has_served:
+                continue
+            # While anything is left to replace, it has served with its old certificates.
+            if not rules.kinds_to_replace(facts, reached, self._days):
+                return True
+        return False
+
+
+def _is_refused_only_for_writes(diagnosis: HostDiagnosis, work: RepairWork) -> bool:
+    """Return whether the only problem is that members write without responding, and their certificates explain that."""
+    if not diagnosis.problems:
+        return False
+    # The diagnosis of a hidden quorum drops all problems, so any other reason to refuse would be lost.
+    return all(problem.code == _WRITING and problem.host in work.hosts for problem in diagnosis.problems)
+
+
+def _changes_members(diagnosis: HostDiagnosis) -> bool:
+    return bool(diagnosis.to_start or diagnosis.joiners or diagnosis.removals)
+
+
+def _repaired_hosts(diagnosis: HostDiagnosis) -> list[str]:
+    hosts: list[str] = []
+    for work in diagnosis.repairs:
+        if work.name == REPAIR:
+            hosts += work.hosts
+    return hosts
 
 
 def _expiring_hosts(work: RepairWork) -> tuple[str, ...]:
     return tuple(name for name in work.hosts if _EXPIRING + name in dict(work.details))
 
 
-def expiring_members(found: HostDiagnosis) -> tuple[str, ...]:
+def expiring_members(diagnosis: HostDiagnosis) -> tuple[str, ...]:
     """Return the members whose certificates are renewed before they expire."""
-    renewal = found.plan(Renewal)
+    renewal = diagnosis.plan(Renewal)
     return tuple(name for name in renewal.expiring if name not in renewal.postponed)
 
 
-def hosts_with_faults(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def hosts_with_faults(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the repair's hosts, without the members whose certificates work and only have to be renewed."""
-    hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
+    expiring = diagnosis.plan(Renewal).expiring
     return [
-        name for name in hosts if name not in found.plan(Renewal).expiring or rules.find_faults(reached[name], reached)
+        name for name in _repaired_hosts(diagnosis) if name not in expiring or rules.find_faults(reached[name], reached)
     ]
 
 
-def unresponsive_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def unresponsive_members(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the members that are running, and are expected to respond once they have their new certificates."""
-    hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
-    return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]
+    hosts = _repaired_hosts(diagnosis)
+    return [name for name in hosts if name in diagnosis.to_start and not is_stopped(reached[name])]

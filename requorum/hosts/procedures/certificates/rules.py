@@ -6,7 +6,7 @@ A replacement is signed by a CA that the host already trusts. No CA bundle is ch
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from urllib.parse import urlsplit
@@ -14,19 +14,26 @@ from urllib.parse import urlsplit
 from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Problem
 from requorum.etcd.config.model import EtcdConfig
-from requorum.etcd.tls.certificates import NOT_YET_VALID, PAIRS, RENEWAL, missing_usages, trust_mismatch
+from requorum.etcd.tls.certificates import (
+    NOT_YET_VALID,
+    PAIRS,
+    RENEWAL,
+    CertificateFile,
+    missing_usages,
+    trust_mismatch,
+)
 from requorum.etcd.tls.chains import Trust, end_of, is_root
-from requorum.etcd.tls.pem import public_pem
+from requorum.etcd.tls.pem import has_public_key
 from requorum.etcd.versions import capabilities
 from requorum.hosts.diagnosis.preflight.certificate_expiry import find_not_renewed
 from requorum.hosts.diagnosis.preflight.certificate_files import (
+    add_kinds_sharing_files,
     begun_kinds,
     bundle_of,
     chain_in_file,
     configured_kinds,
     has_separate_server_ca,
     is_trusted,
-    kinds_sharing_files,
     missing_names,
     paths_of,
     trust_of,
@@ -64,49 +71,86 @@ def find_faults(host: HostFacts, reached: Mapping[str, HostFacts]) -> list[Fault
     A wrong clock and wrong permissions are left out, as are the certificates that a join or a new address brings anyway.
     """
     moved = host.move.certificates if host.move else ()
-    kinds = [kind for kind in (*configured_kinds(host), *CLIENTS) if kind not in moved]
-    found = ((kind, next(_faults(host, kind, reached), None)) for kind in kinds)
-    return [Fault(kind, *fault) for kind, fault in found if fault]
+    faults = []
+    for kind in (*configured_kinds(host), *CLIENTS):
+        if kind in moved:
+            continue
+        if not bundle_of(host, kind):
+            continue  # A repair writes no CA bundle, so a new certificate would not help.
+        fault = _find_client_fault(host, kind, reached) if kind in CLIENTS else _find_pair_fault(host, kind, reached)
+        if fault:
+            faults.append(fault)
+    return faults
 
 
-def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Iterator[tuple[str, str]]:
+def _find_client_fault(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Fault | None:
+    if not chain_in_file(host, kind):
+        return None  # Only kubeadm nodes have these certificates, and etcd runs without them.
+    return _find_content_fault(host, kind, reached)
+
+
+def _find_pair_fault(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Fault | None:
+    """Return the first fault of the server or peer certificate, or of its key."""
+    cert = host.certificates.file(PAIRS[kind].cert)
+    key = host.certificates.file(PAIRS[kind].key)
+    if cert is None or key is None:
+        return None
+    if cert.there and not cert.readable:
+        return None  # A replacement keeps the owner and mode, so etcd could not read that either.
+    has_any_file = cert.there or key.there
+    if not has_any_file and not host.has_data:
+        return None  # This is a new host, which gets its certificates when it joins.
     chain = chain_in_file(host, kind)
-    if not bundle_of(host, kind) or (kind in CLIENTS and not chain):
-        return
-    path, key_path, ca_path = paths_of(host, kind)
-    if kind in PAIRS:
-        cert, key = host.certificates.file(PAIRS[kind].cert), host.certificates.file(PAIRS[kind].key)
-        if cert is None or key is None or (cert.there and not cert.readable):
-            return
-        if not (cert.there or key.there or host.has_data):
-            return
-        if not chain or not key.there or (key.readable and host.ca.has_openssl and not key.pem):
-            yield "certificate-unreadable", f"{key_path if chain else path} is missing or damaged."
-            return
-        if key.pem and key.pem.split() != public_pem(chain[0]).split():
-            yield "certificate-key-mismatch", f"{key_path} is not the key of {path}."
-    leaf = chain[0]
+    if not chain:
+        return Fault(kind, "certificate-unreadable", f"{cert.path} is missing or damaged.")
+    if not key.there or _is_key_damaged(host, key):
+        return Fault(kind, "certificate-unreadable", f"{key.path} is missing or damaged.")
+    if key.pem and not has_public_key(chain[0], key.pem):
+        return Fault(kind, "certificate-key-mismatch", f"{key.path} is not the key of {cert.path}.")
+    return _find_content_fault(host, kind, reached)
+
+
+def _is_key_damaged(host: HostFacts, key: CertificateFile) -> bool:
+    if not key.readable:
+        return False  # Only its permissions are known to be wrong.
+    if not host.ca.has_openssl:
+        return False  # The survey needs openssl to print the public part of even a sound key.
+    return not key.pem
+
+
+def _find_content_fault(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Fault | None:
+    """Return the first fault in the issuer, dates, names or usages of a certificate that could be read."""
+    leaf = chain_in_file(host, kind)[0]
+    paths = paths_of(host, kind)
+    path = paths.certificate
     if not is_trusted(host, kind):
-        is_in_bundle = leaf in bundle_of(host, kind)
-        if not is_in_bundle and (kind != "server" or not has_separate_server_ca(host, reached.values())):
-            yield "certificate-untrusted", f"{path} is not signed by a CA in {ca_path}."
-        return
+        if leaf in bundle_of(host, kind):
+            return None  # etcd trusts this very certificate, without its CA.
+        if kind == "server" and has_separate_server_ca(host, reached.values()):
+            return None  # A certificate from etcd's CA would lock out the clients that trust only the other one.
+        return Fault(kind, "certificate-untrusted", f"{path} is not signed by a CA in {paths.bundle}.")
+    # To a wrong clock, good certificates look expired. They must not be replaced for that.
     if not check_clock(host):
+        start = leaf.not_valid_before_utc
         end = _end_of_file(host, kind)
         if end < host.machine.time:
-            yield "certificate-expired", f"{path} expired on {end:%Y-%m-%d}."
-        if leaf.not_valid_before_utc > host.machine.time:
-            yield NOT_YET_VALID, f"{path} is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC."
-    if names := missing_names(host, kind, leaf):
-        yield "certificate-name-missing", f"{path} is not valid for {', '.join(names)}."
-    if kind in PAIRS and (usages := missing_usages(leaf, PAIRS[kind].usages)):
-        yield "certificate-usage", f"The extendedKeyUsage of {path} lacks {', '.join(usages)}."
+            return Fault(kind, "certificate-expired", f"{path} expired on {end:%Y-%m-%d}.")
+        if start > host.machine.time:
+            return Fault(kind, NOT_YET_VALID, f"{path} is not valid before {start:%Y-%m-%d %H:%M} UTC.")
+    names = missing_names(host, kind, leaf)
+    if names:
+        return Fault(kind, "certificate-name-missing", f"{path} is not valid for {', '.join(names)}.")
+    usages = missing_usages(leaf, PAIRS[kind].usages) if kind in PAIRS else []
+    if usages:
+        return Fault(kind, "certificate-usage", f"The extendedKeyUsage of {path} lacks {', '.join(usages)}.")
+    return None
 
 
 def _end_of_file(host: HostFacts, kind: str) -> datetime:
     """Return when a certificate ends, or an intermediate CA that its file presents, if that is earlier."""
     leaf, *others = chain_in_file(host, kind)
-    presented = [ca for ca in Trust((), others).issuers_of(leaf) if not is_root(ca)]
+    # A root in the file does not count, because the other side uses its own copy of that.
+    presented = [issuer for issuer in Trust((), others).issuers_of(leaf) if not is_root(issuer)]
     return min(map(end_of, (leaf, *presented)))
 
 
@@ -119,7 +163,7 @@ def find_expiring(host: HostFacts, days: int) -> list[Fault]:
             continue
         end = _end_of_file(host, kind)
         if now < end <= now + timedelta(days=days):
-            summary = f"{paths_of(host, kind)[0]} expires on {end:%Y-%m-%d %H:%M} UTC."
+            summary = f"{paths_of(host, kind).certificate} expires on {end:%Y-%m-%d %H:%M} UTC."
             expiring.append(Fault(kind, "certificate-expiring", summary))
     return expiring
 
@@ -129,12 +173,13 @@ def check_ca_lasts(host: HostFacts, days: int, reached: Mapping[str, HostFacts])
     limit = host.machine.time + timedelta(days=days)
     for kind in configured_kinds(host):
         if not is_trusted(host, kind):
-            continue
+            continue  # Its CA is unknown, and Requorum does not renew it.
         issuers = trust_of(host, kind, reached.values()).issuers_of(chain_in_file(host, kind)[0])
         first = min(issuers, key=end_of)
+        # A CA that has expired already is reported by the search for a signer.
         if host.machine.time < end_of(first) <= limit:
             summary = (
-                f"The CA {first.subject.rfc4514_string()!r}, on which {paths_of(host, kind)[0]} depends, expires on "
+                f"The CA {first.subject.rfc4514_string()!r}, on which {paths_of(host, kind).certificate} depends, expires on "
                 f"{end_of(first):%Y-%m-%d %H:%M} UTC. New certificates depend on it too."
             )
             remedy = f"Requorum cannot renew a CA. Renew it first, then rerun.\nSee {RENEWAL}."
@@ -145,10 +190,12 @@ def check_ca_lasts(host: HostFacts, days: int, reached: Mapping[str, HostFacts])
 def describe_not_renewed(host: HostFacts, days: int, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return a task for what still expires within `days` once the host has new certificates for etcd."""
     tasks = [
-        f"On {host.name}, renew what Requorum does not. {one.summary} {one.remedy}"
-        for one in find_not_renewed(host, days)
+        f"On {host.name}, renew what Requorum does not. {problem.summary} {problem.remedy}"
+        for problem in find_not_renewed(host, days)
     ]
-    return tasks + [f"Renew the CA. {one.summary} See {RENEWAL}." for one in check_ca_lasts(host, days, reached)]
+    return tasks + [
+        f"Renew the CA. {problem.summary} See {RENEWAL}." for problem in check_ca_lasts(host, days, reached)
+    ]
 
 
 def check_foreign_expiring(host: HostFacts, days: int) -> list[Problem]:
@@ -157,9 +204,11 @@ def check_foreign_expiring(host: HostFacts, days: int) -> list[Problem]:
     problems = []
     for kind in PAIRS:
         chain = chain_in_file(host, kind)
-        if chain and not is_trusted(host, kind) and chain[0].not_valid_after_utc <= limit:
+        if not chain or is_trusted(host, kind):
+            continue  # `find_faults` and `find_expiring` cover these.
+        if chain[0].not_valid_after_utc <= limit:
             summary = (
-                f"{paths_of(host, kind)[0]} expires on {chain[0].not_valid_after_utc:%Y-%m-%d %H:%M} UTC, "
+                f"{paths_of(host, kind).certificate} expires on {chain[0].not_valid_after_utc:%Y-%m-%d %H:%M} UTC, "
                 "but it is not from a CA that etcd trusts on that port."
             )
             problems.append(Problem("ca-unavailable", host.name, summary, "Renew it with the tool that issued it."))
@@ -170,7 +219,7 @@ def kinds_to_replace(host: HostFacts, reached: Mapping[str, HostFacts], days: in
     """Return the kinds that are faulty, that expire within `days`, or whose replacement was interrupted."""
     faults = [*find_faults(host, reached), *find_expiring(host, days)]
     kinds = {fault.kind for fault in faults} | begun_kinds(host)
-    return {other for kind in kinds for other in kinds_sharing_files(host, kind)}
+    return add_kinds_sharing_files(host, kinds)
 
 
 def add_renewals(
@@ -181,19 +230,25 @@ def add_renewals(
     days: int = 0,
 ) -> dict[str, CertificateOrder]:
     """Return the orders by host, extended by the `kinds_to_replace` of the hosts in `renewed`."""
-    found = {order.host: order for order in orders}
+    order_of_host = {order.host: order for order in orders}
     for name in renewed:
-        if name in reached and (kinds := kinds_to_replace(reached[name], reached, days)):
-            kinds.update(found[name].kinds if name in found else ())
-            found[name] = _renewal_order(reached, reached[name], kinds, called.get(name, ()))
-    return found
+        if name not in reached:
+            continue
+        kinds = kinds_to_replace(reached[name], reached, days)
+        if not kinds:
+            continue  # An earlier run has installed them, or the member only has to restart.
+        if name in order_of_host:
+            # A host has one order, so this one must include what its join or its new address needs.
+            kinds.update(order_of_host[name].kinds)
+        order_of_host[name] = _renewal_order(reached, reached[name], kinds, called.get(name, ()))
+    return order_of_host
 
 
 def _renewal_order(
     reached: Mapping[str, HostFacts], host: HostFacts, needed: Collection[str], client_names: Collection[str]
 ) -> CertificateOrder:
     kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
-    signers, _ = find_signers(host, kinds, reached)
+    signers = find_signers(host, kinds, reached).signers
     # Local clients may use any address on which etcd listens.
     listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
     names = {*client_names, *(listened & {*THIS_MACHINE})}
@@ -209,7 +264,7 @@ def check_can_replace(host: HostFacts, reached: Mapping[str, HostFacts], also: C
     signers, faults = find_signers(host, kinds, reached)
     if signers:
         return check_replaceable(host, kinds, reached, host)
-    directory = ca.FOLDER if host.ca.there else posixpath.dirname(paths_of(host, kinds[0])[2])
+    directory = ca.FOLDER if host.ca.there else posixpath.dirname(paths_of(host, kinds[0]).bundle)
     reason, remedy = explain_no_signer(faults, directory)
     summary = f"Its certificates ({', '.join(kinds)}) cannot be issued again. {reason}"
     return [Problem("ca-unavailable", host.name, summary, f"{remedy} Then rerun.\nSee {RENEWAL}.")]
@@ -222,13 +277,16 @@ def find_outdated(reached: Mapping[str, HostFacts]) -> list[str]:
     """
     members = [facts for facts in reached.values() if facts.has_data]
     outdated = [facts for facts in members if find_outdated_kinds(facts)]
-    if not outdated or not all(map(would_restart_unchanged, outdated)):
+    if not outdated:
         return []
+    if not all(would_restart_unchanged(facts) for facts in outdated):
+        return []  # A process may, for example, hold the only copy of a deleted database.
     for facts in members:
         if check_certificates(facts):
-            return []
-        if any(trust_mismatch(facts.certificates, facts.name, other.certificates, other.name) for other in outdated):
-            return []
+            return []  # Its open connections may still work, but a restarted member could not make new ones.
+        for other in outdated:
+            if trust_mismatch(facts.certificates, facts.name, other.certificates, other.name):
+                return []  # The change of the CA is half done, so a restart would separate these two.
     return [facts.name for facts in outdated]
 
 
@@ -240,10 +298,19 @@ def needs_restart(host: HostFacts) -> bool:
     """
     if find_outdated_kinds(host):
         return True
-    launch, can = host.conf.launch, capabilities(host.machine.etcd_version)
-    pinned = (*host.unit.volumes, *host.conf.credentials, *(launch.volumes if launch else ()))
-    paths = {path for kind in configured_kinds(host) for path in paths_of(host, kind)[:2]}
-    return any(source in paths for source, _ in pinned) or (can.supported and not can.rereads_certificates)
+    release = capabilities(host.machine.etcd_version)
+    # An unknown release is not restarted on suspicion.
+    if release.supported and not release.rereads_certificates:
+        return True
+    mounts = [*host.unit.volumes, *host.conf.credentials]
+    if host.conf.launch:
+        mounts += host.conf.launch.volumes
+    pinned = {source for source, _ in mounts}
+    for kind in configured_kinds(host):
+        paths = paths_of(host, kind)
+        if paths.certificate in pinned or paths.key in pinned:
+            return True
+    return False
 
 
 def tls_addresses(conf: EtcdConfig, kind: str) -> list[str]:
@@ -261,7 +328,9 @@ def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survi
     """
     reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
     survivor_facts = reached.get(survivor)
-    if survivor_facts is None or not any(facts.ca.there for facts in reached.values()):
+    if survivor_facts is None:
+        return []  # Only the survivor shows which CA the cluster trusts.
+    if not any(facts.ca.there for facts in reached.values()):
         return []
     if all(url.startswith("http:") for url in (*survivor_facts.conf.peer_urls, *survivor_facts.conf.client_urls)):
         return []
