@@ -11,7 +11,7 @@ _NAME_BYTES = 120
 
 def describe_choice(kept: str, other: str, loss: KeyLoss) -> str:
     """Return a list item about what is lost of `other` if the data of `kept` is chosen."""
-    loses = f"Keeping {kept} {'may lose' if loss.doubt else 'loses'}"
+    loses = f"Keeping {kept} may lose" if loss.doubt else f"Keeping {kept} loses"
     sentences = []
     if loss.only_discarded.count:
         sentences.append(f"{loses} {_count(loss.only_discarded)} that only {other} has: {_name(loss.only_discarded)}.")
@@ -20,7 +20,10 @@ def describe_choice(kept: str, other: str, loss: KeyLoss) -> str:
             f"{loses} what {other} has in {_count(loss.changed)} with another value: {_name(loss.changed)}."
         )
     if not sentences:
-        sentences.append(f"{loses} {'data' if loss.doubt else 'no key'} of {other}.")
+        # Only a comparison that leaves no doubt establishes that no key is lost.
+        what = "data" if loss.doubt else "no key"
+        sentences.append(f"{loses} {what} of {other}.")
+        # A deletion is a write too, and this choice would bring the deleted keys back.
         if loss.only_kept.count:
             sentences.append(f"{other} has deleted or never had {_count(loss.only_kept)}: {_name(loss.only_kept)}.")
     return " ".join(["-", *sentences, loss.doubt]).rstrip()
@@ -35,7 +38,9 @@ def describe_writes(kept: str, other: str, writes: Writes) -> str:
 
 def describe_keyless(kept: str, other: str, lacking: str) -> str:
     """Return a list item about the result of `keyless.find_lacking`; empty if that is."""
-    return lacking and f"- Keeping {kept} loses {lacking} that only {other} has."
+    if not lacking:
+        return ""
+    return f"- Keeping {kept} loses {lacking} that only {other} has."
 
 
 def _count(keys: KeySample) -> str:
@@ -43,7 +48,9 @@ def _count(keys: KeySample) -> str:
 
 
 def _name(keys: KeySample) -> str:
+    # A key can contain any bytes. `repr` escapes them, and the slice removes the b'' around the result.
     names = ", ".join(repr(key[:_NAME_BYTES])[2:-1] for key in keys.first)
-    if unnamed := keys.count - len(keys.first):
+    unnamed = keys.count - len(keys.first)
+    if unnamed:
         return f"{names} and {unnamed:,} more"
     return names

@@ -69,8 +69,9 @@ class RollbackPlan:
 
     @property
     def advice(self) -> tuple[str, ...]:
-        remedies = (*(problem.remedy for problem in self.problems), self.continuation)
-        return tuple(dict.fromkeys(filter(None, remedies)))
+        remedies = [problem.remedy for problem in self.problems]
+        remedies.append(self.continuation)
+        return _without_repeats(remedy for remedy in remedies if remedy)
 
 
 Plan = TypeVar("Plan")
@@ -129,14 +130,16 @@ class Diagnosis:
 
     def plan(self, kind: type[Plan]) -> Plan:
         """Return the plan of this type, or an empty one. A plan is a dataclass whose fields all have defaults."""
-        return next((one for one in self.plans if isinstance(one, kind)), None) or kind()
+        plan = next((plan for plan in self.plans if isinstance(plan, kind)), None)
+        return plan or kind()
 
     def has_plan(self, kind: type) -> bool:
-        return any(isinstance(one, kind) for one in self.plans)
+        return any(isinstance(plan, kind) for plan in self.plans)
 
     def with_plan(self, plan: object) -> Self:
         """Return this diagnosis with a plan, which replaces any other of its type."""
-        return replace(self, plans=(*(one for one in self.plans if type(one) is not type(plan)), plan))
+        others = [other for other in self.plans if type(other) is not type(plan)]
+        return replace(self, plans=(*others, plan))
 
     @property
     def bump(self) -> Bump | None:
@@ -169,23 +172,41 @@ class Diagnosis:
     @property
     def acts(self) -> bool:
         """Whether there is something to do, and it may be done."""
+        if not self.may_continue:
+            return False
+        # These two verdicts do not imply any work, so what was planned decides.
         if self.verdict is Verdict.UNDELETE:
-            return self.may_continue and bool(self.repairs)
+            return bool(self.repairs)
         if self.verdict is Verdict.RESTARTABLE:
-            return self.may_continue and bool(self.to_start)
-        has_work = self.verdict in (Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED)
-        return self.may_continue and has_work
+            return bool(self.to_start)
+        return self.verdict in (Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED)
 
     def refused(self, problems: Iterable[Problem], *, first: bool = False) -> Self:
         """Return this diagnosis as a refusal, if there are new problems. With `first`, their remedies come first."""
+        # Several rules can find the same problem, and the operator should read it once.
         new = tuple(problem for problem in dict.fromkeys(problems) if problem not in self.problems)
         if not new:
             return self
-        remedies = tuple(f"{p.host}: {p.remedy}" if p.host else p.remedy for p in new if p.remedy)
+        headlines = tuple(problem.headline for problem in new)
+        remedies = tuple(_remedy_with_host(problem) for problem in new if problem.remedy)
+        if first:
+            all_problems = new + self.problems
+            advice = remedies + self.advice
+        else:
+            all_problems = self.problems + new
+            advice = self.advice + remedies
         return replace(
             self,
             may_continue=False,
-            problems=new + self.problems if first else self.problems + new,
-            proof=tuple(dict.fromkeys((*self.proof, *(problem.headline for problem in new)))),
-            advice=tuple(dict.fromkeys(remedies + self.advice if first else self.advice + remedies)),
+            problems=all_problems,
+            proof=_without_repeats((*self.proof, *headlines)),
+            advice=_without_repeats(advice),
         )
+
+
+def _remedy_with_host(problem: Problem) -> str:
+    return f"{problem.host}: {problem.remedy}" if problem.host else problem.remedy
+
+
+def _without_repeats(texts: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(texts))

@@ -58,22 +58,40 @@ class Loss:
         return bool(str(self))
 
     def __str__(self) -> str:
-        text = lines(self.known, self.unread.value if self.unread else "", self.notes)
-        if self.why_none and not (self.has_replaced_writes or self.given_up):
-            text = f"None. {self.why_none}"
-            if hosts := ", ".join(self.uninspected):
-                text = f"No loss is known, but the data on {hosts} could not be read. {self.why_none}"
+        text = self._describe_kept_history()
         if self.earlier:
-            text = lines(*self.earlier, f"Further loss: {text}" if text else "")
+            further = f"Further loss: {text}" if text else ""
+            text = lines(*self.earlier, further)
         if self.other_histories is not None:
-            loses_nothing = not text or (self.why_none and not self.earlier and not self.uninspected)
-            text = lines(self.other_histories, "" if loses_nothing else f"Within the kept history: {text}")
-        if self.has_replaced_writes or self.given_up:
+            # A "None" below the loss of a whole history would seem to contradict it.
+            if not text or self._is_kept_history_whole():
+                text = self.other_histories
+            else:
+                text = lines(self.other_histories, f"Within the kept history: {text}")
+        if self._loses_replaced_writes():
             replaced = "Writes that only the replaced members have are lost. Their data is backed up."
             text = lines(replaced, *self.given_up, text)
-        if hosts := ", ".join(self.left_out):
-            text += f"\nAny write that is only in the other history on {hosts} is lost. It stays in the backups."
+        left_out = ", ".join(self.left_out)
+        if left_out:
+            text += f"\nAny write that is only in the other history on {left_out} is lost. It stays in the backups."
         return text
+
+    def _describe_kept_history(self) -> str:
+        # `why_none` speaks only for the members that stay, so it does not apply if the replaced ones have more.
+        if not self.why_none or self._loses_replaced_writes():
+            unread = self.unread.value if self.unread else ""
+            return lines(self.known, unread, self.notes)
+        # "None" needs evidence from every host.
+        uninspected = ", ".join(self.uninspected)
+        if uninspected:
+            return f"No loss is known, but the data on {uninspected} could not be read. {self.why_none}"
+        return f"None. {self.why_none}"
+
+    def _is_kept_history_whole(self) -> bool:
+        return bool(self.why_none) and not self.earlier and not self.uninspected
+
+    def _loses_replaced_writes(self) -> bool:
+        return self.has_replaced_writes or bool(self.given_up)
 
 
 NO_LOSS = Loss(why_none="The cluster has quorum.")

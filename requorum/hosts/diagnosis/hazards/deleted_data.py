@@ -20,61 +20,86 @@ from requorum.hosts.facts.machine.process import Process
 
 
 def process_with_detached_files(facts: HostFacts) -> Process | None:
-    """Return the member's etcd process if it has files open that are not in its directories; otherwise None.
-
-    Two other causes are reported separately: a WAL that is configured to be elsewhere (`has_wal_elsewhere`), and a
-    container whose data directory has a different path on the host (`Machine.bound`).
-    """
+    """Return the member's etcd process if it has files open that are not in its directories; otherwise None."""
     for process in member_processes(facts):
-        elsewhere, bound = has_wal_elsewhere(facts, process), facts.machine.bound
-        if any(file.is_deleted or not (bound or (elsewhere and not file.is_database)) for file in process.only_open):
+        if _has_deleted_files(process):
             return process
+        if facts.machine.bound:
+            continue  # The container's data directory has another path on the host, which `hidden_data` reports.
+        for file in process.only_open:
+            # A WAL that was configured to be elsewhere must not be taken from etcd. `_unread_wals` reports it.
+            if file.is_database or not has_wal_elsewhere(facts, process):
+                return process
     return None
+
+
+def _has_deleted_files(process: Process) -> bool:
+    return any(file.is_deleted for file in process.only_open)
 
 
 def has_wal_elsewhere(facts: HostFacts, process: Process) -> bool:
     """Return whether a process was started with another WAL directory than the settings have now."""
-    is_shown = process.has_arguments and not process.config_file
-    return is_shown and process.setting("wal-dir") != facts.conf.get("wal-dir")
+    if not process.has_arguments or process.config_file:
+        return False  # The process does not show its settings, and an unknown one is not the default.
+    return process.setting("wal-dir") != facts.conf.get("wal-dir")
 
 
 def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the members whose v2 keys may exist only in memory, because etcd does not keep its Raft snapshots open."""
-    sound = {f.cluster_id for f in reached if f.api.is_healthy and not process_with_detached_files(f)}
+    healthy = [facts for facts in reached if facts.api.is_healthy]
+    sound_clusters = {facts.cluster_id for facts in healthy if not process_with_detached_files(facts)}
     accept = flags_for(LossKind.OPEN_FILES)
     summary = "Its files were deleted while etcd was running. Older v2 keys may exist only in that process's memory."
     remedy = f"Do not stop or restart etcd. Save the v2 keys that you need with etcdctl, then {rerun_with(accept)}."
-    return [
-        Problem("data-dir-deleted", facts.name, summary, remedy, accept, Evidence.MISSING_DATA)
-        for facts in reached
-        if (facts.v2.has_keys or facts.v2.denied) and not (facts.api.is_healthy and facts.cluster_id in sound)
-        if (process := process_with_detached_files(facts)) and any(file.is_deleted for file in process.only_open)
-    ]
+    problems = []
+    for facts in reached:
+        # A request that was denied does not show that there are no keys.
+        if not facts.v2.has_keys and not facts.v2.denied:
+            continue
+        if facts.api.is_healthy and facts.cluster_id in sound_clusters:
+            continue  # Another member of its quorum has the same keys on disk.
+        process = process_with_detached_files(facts)
+        if process and _has_deleted_files(process):  # A directory that was only moved still has its snapshots.
+            problems.append(Problem("data-dir-deleted", facts.name, summary, remedy, accept, Evidence.MISSING_DATA))
+    return problems
 
 
 def processes_to_save(reached: Sequence[HostFacts], *, accepts_loss: bool = False) -> dict[str, Process]:
-    """Return, by host, the processes whose open files a recovery puts back. That ends each of them.
-
-    A follower that the quorum needs is left until the cluster is whole again. It sends its data to nobody.
-    """
+    """Return, by host, the processes whose open files a recovery puts back. That ends each of them."""
     if not accepts_loss and find_v2_loss(reached):
-        return {}
-    affected = {f.name: process for f in reached if (process := process_with_detached_files(f))}
-    healthy = [f for f in reached if f.api.is_healthy]
-    sound = {f.member_id for f in healthy if f.name not in affected}
+        return {}  # The operator must first have the chance to save the v2 keys.
+    healthy = [facts for facts in reached if facts.api.is_healthy]
+    sound_ids = {facts.member_id for facts in healthy if not process_with_detached_files(facts)}
+    to_save = {}
+    for facts in reached:
+        process = process_with_detached_files(facts)
+        if process is None:
+            continue
+        if _is_mount_at_fault(facts, process):
+            continue  # The files would be copied to the wrong file system. The mount has to be restored instead.
+        if not _has_to_wait(facts, reached, sound_ids):
+            to_save[facts.name] = process
+    return to_save
 
-    def has_to_wait(facts: HostFacts) -> bool:
-        listed, status = facts.api.members, facts.api.status
-        if not (facts.api.is_healthy and listed and status) or facts.own_marker or facts.forced_by:
-            return False
-        is_whole = len(healthy) >= max(len(reached), len(listed.voters))
-        return status.leader in sound and len(sound) < listed.quorum and not is_whole
 
-    return {
-        f.name: affected[f.name]
-        for f in reached
-        if f.name in affected and not _is_mount_at_fault(f, affected[f.name]) and not has_to_wait(f)
-    }
+def _has_to_wait(facts: HostFacts, reached: Sequence[HostFacts], sound_ids: set[int]) -> bool:
+    """Return whether this is a follower that the quorum needs, which is left running until the cluster is whole again.
+
+    `sound_ids` are the healthy members that still have their files.
+    """
+    listed = facts.api.members
+    status = facts.api.status
+    if not facts.api.is_healthy or listed is None or status is None:
+        return False  # It serves nobody, and may have the only copy of its writes.
+    if facts.own_marker or facts.forced_by:
+        return False  # The survivor of a recovery needs its files to send its data to a backup.
+    if status.leader not in sound_ids:
+        return False  # A leader without its files cannot send data to a joiner, so the wait might never end.
+    if len(sound_ids) >= listed.quorum:
+        return False  # The quorum holds without it.
+    # Once every host and every voter is healthy, there is nothing left to wait for.
+    healthy = sum(host.api.is_healthy for host in reached)
+    return healthy < max(len(reached), len(listed.voters))
 
 
 def check_can_be_ended(facts: HostFacts) -> list[Problem]:
@@ -99,8 +124,12 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
 
 def check_data_directory(facts: HostFacts) -> list[Problem]:
     """Check that a member's data is on its host and, if it is healthy, that it still has its data directory."""
-    consequence = "The member works now, but loses its data at its next restart."
-    return facts.advisor.volume_problems(facts) or (_deleted([facts], consequence) if facts.api.is_healthy else [])
+    problems = facts.advisor.volume_problems(facts)
+    if problems:
+        return problems
+    if not facts.api.is_healthy:
+        return []  # `find_deleted_data` reports such a member.
+    return _deleted([facts], "The member works now, but loses its data at its next restart.")
 
 
 def problems_before_join(anchor: HostFacts, leader: HostFacts) -> list[Problem]:
@@ -108,42 +137,45 @@ def problems_before_join(anchor: HostFacts, leader: HostFacts) -> list[Problem]:
 
     etcd reads a snapshot from the directory. Without one it never sends anything, or it sends whatever was put there.
     """
+    # The two are often the same host, and one problem is enough to stop the run.
     return _deleted((leader, anchor), "The member cannot send its data to a joiner or a backup.")[:1]
 
 
 def _unread_wals(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the members whose WAL is intact but not where the survey looked, so that they appear to have no data."""
-    found = [
-        (f, process, file.path.rpartition("/")[0])
-        for f in reached
-        for process in member_processes(f)
-        for file in process.only_open[-1:]
-        if not file.is_hidden and has_wal_elsewhere(f, process)
-    ]
-    return [
-        Problem(
-            "wal-dir-differs",
-            f.name,
-            f"etcd (process {process.pid}) writes its WAL to {directory}, but the settings specify "
-            f"{f.conf.wal_dir}. Its WAL was not read.",
-            lines("Do not stop or restart etcd.", f"Set {f.conf.locate('wal-dir')} to {directory}. {RERUN}"),
-        )
-        for f, process, directory in found
-    ]
+    problems = []
+    for facts in reached:
+        for process in member_processes(facts):
+            if not process.only_open or not has_wal_elsewhere(facts, process):
+                continue
+            segment = process.only_open[-1]
+            if segment.is_hidden:
+                continue  # Its path does not lead to it on the host, so the advice would not work.
+            directory = segment.path.rpartition("/")[0]
+            summary = (
+                f"etcd (process {process.pid}) writes its WAL to {directory}, but the settings specify "
+                f"{facts.conf.wal_dir}. Its WAL was not read."
+            )
+            remedy = lines(
+                "Do not stop or restart etcd.", f"Set {facts.conf.locate('wal-dir')} to {directory}. {RERUN}"
+            )
+            problems.append(Problem("wal-dir-differs", facts.name, summary, remedy))
+    return problems
 
 
 def _deleted(hosts: Sequence[HostFacts], consequence: str) -> list[Problem]:
-    return [
-        Problem(
-            "data-dir-deleted",
-            facts.name,
+    problems = []
+    for facts in hosts:
+        process = process_with_detached_files(facts)
+        if process is None:
+            continue
+        summary = (
             f"The data directory was deleted, moved or replaced while etcd (process {process.pid}) was running. "
-            f"It still has {', '.join(file.path for file in process.only_open)} open. {consequence}",
-            lines("Do not stop or restart etcd or the host.", _remedy(facts, process)),
+            f"It still has {', '.join(file.path for file in process.only_open)} open. {consequence}"
         )
-        for facts in hosts
-        if (process := process_with_detached_files(facts))
-    ]
+        remedy = lines("Do not stop or restart etcd or the host.", _remedy(facts, process))
+        problems.append(Problem("data-dir-deleted", facts.name, summary, remedy))
+    return problems
 
 
 def _is_mount_at_fault(facts: HostFacts, process: Process) -> bool:
@@ -151,14 +183,15 @@ def _is_mount_at_fault(facts: HostFacts, process: Process) -> bool:
 
 
 def _remedy(facts: HostFacts, process: Process) -> str:
-    if not _is_mount_at_fault(facts, process):
-        if check_can_be_ended(facts):
-            return (
-                "Give its `start_command` and `stop_command` at once, so that a recovery can put the open files back."
-            )
-        return lines("Run a recovery at once. It puts the open files back:", command(invocation.command("recovery")))
-    directories = filter(None, (facts.conf.data_dir, facts.conf.own_wal_dir))
-    return facts.machine.data_hidden or lines(
-        "Its file system was unmounted or mounted over. Restore that mount. To see the present one, run:",
-        *(command(f"findmnt -T {directory}") for directory in directories),
-    )
+    if facts.machine.data_hidden:
+        return facts.machine.data_hidden  # This names the mount, and says how to restore it.
+    if _is_mount_at_fault(facts, process):
+        directories = filter(None, (facts.conf.data_dir, facts.conf.own_wal_dir))
+        return lines(
+            "Its file system was unmounted or mounted over. Restore that mount. To see the present one, run:",
+            *(command(f"findmnt -T {directory}") for directory in directories),
+        )
+    obstacles = check_can_be_ended(facts)
+    if obstacles:
+        return "Give its `start_command` and `stop_command` at once, so that a recovery can put the open files back."
+    return lines("Run a recovery at once. It puts the open files back:", command(invocation.command("recovery")))

@@ -17,19 +17,32 @@ from requorum.inventory import Inventory
 
 def with_hidden_data(problems: Sequence[Problem], reached: Sequence[HostFacts], inventory: Inventory) -> list[Problem]:
     """Return the problems of a refusal with hidden data as the first cause, and without what follows from it."""
-    causes = [one for facts in reached if not inventory.consent.is_lost(facts.name) for one in _check_visible(facts)]
+    causes = []
+    for facts in reached:
+        if not inventory.consent.is_lost(facts.name):
+            causes += _check_visible(facts)
+    if not causes:
+        return list(problems)
     hidden = {cause.host for cause in causes}
+    return causes + [problem for problem in problems if not _depends_on_hidden_data(problem, hidden)]
 
-    def follows(problem: Problem) -> bool:
-        others_lost = Decisions(lost=tuple(name for name in problem.decisions.lost if name not in hidden))
-        return problem.code == "no-usable-data" or problem.decisions != others_lost
 
-    return [*causes, *(problem for problem in problems if not (causes and follows(problem)))]
+def _depends_on_hidden_data(problem: Problem, hidden: set[str]) -> bool:
+    if problem.code == "no-usable-data":
+        return True  # It advises a restore, although the data may be intact.
+    # The only decision that can be made without seeing the data is to declare some other host lost.
+    other_hosts = tuple(name for name in problem.decisions.lost if name not in hidden)
+    return problem.decisions != Decisions(lost=other_hosts)
 
 
 def _check_visible(facts: HostFacts) -> list[Problem]:
     cause = facts.machine.hiding
-    if cause is None or process_with_detached_files(facts) or (facts.api.is_healthy and not facts.machine.unmounted):
+    if cause is None:
+        return []
+    if process_with_detached_files(facts):
+        return []  # `deleted_data` reports this. The advice below would stop the process that still has the data.
+    # A healthy member can see its data, unless it serves from the empty directory below a missing mount.
+    if facts.api.is_healthy and not facts.machine.unmounted:
         return []
     is_on_empty_directory = facts.machine.unmounted and (facts.processes or facts.unit.is_running)
     remedy = lines(

@@ -26,10 +26,12 @@ from requorum.hosts.facts.machine.system import COPY_PREFIX
 
 def find_data_left_behind(hosts: Sequence[HostFacts]) -> list[Problem]:
     """Return the members of an empty cluster whose hosts still have their earlier data."""
+    # A host without data has no member in this cluster. `misplaced_data` reports its copies.
     affected = [facts for facts in hosts if facts.left_behind and not is_empty_host(facts)]
     if not affected:
         return []
     remedy = _advise_return(hosts, affected)
+    # A write ends this refusal only if the store is empty. One in which Kubernetes has created its objects stays refused.
     if all(revision_of(facts) <= 1 for facts in affected):
         remedy = lines(remedy, "If the cluster is meant to be empty, write any key to it instead.")
     return [Problem("data-left-behind", facts.name, _describe(facts), remedy) for facts in affected]
@@ -65,7 +67,8 @@ def _needs_choice(facts: HostFacts) -> bool:
 
 def _advise_return(hosts: Sequence[HostFacts], affected: Sequence[HostFacts]) -> str:
     """Return one remedy for all hosts, because each step must finish everywhere before the next."""
-    if unfit := [facts for facts in affected if not _can_copy_back(facts)]:
+    unfit = [facts for facts in affected if not _can_copy_back(facts)]
+    if unfit:
         return lines(
             f"On {names_of(unfit)}, copying that data back is not enough to start the member.",
             "If `data-dir`, `wal-dir` or a volume was changed, stop etcd on every host, put the old values back, and rerun.",
@@ -95,16 +98,20 @@ def _list_commands(hosts: Iterable[HostFacts], command_for: Callable[[HostFacts]
 
 
 def _newest_copy(facts: HostFacts) -> NearbyData:
+    """Return the copy with the most writes that no member has. Among equals, the one with the newest WAL wins."""
     return max(facts.left_behind, key=lambda copy: (copy.extra.count if copy.extra else 0, copy.data.last or (0, 0)))
 
 
 def _can_copy_back(facts: HostFacts) -> bool:
-    return not facts.conf.own_wal_dir and is_own_copy(facts, _newest_copy(facts).data)
+    if facts.conf.own_wal_dir:
+        return False  # The command replaces only `member`, so the old database would meet the new cluster's WAL.
+    return is_own_copy(facts, _newest_copy(facts).data)
 
 
 def _copy_commands(facts: HostFacts) -> str:
     if not _needs_choice(facts):
         return _copy_command(facts, _newest_copy(facts))
+    # Each command is commented out, so that pasting all of them does not make the choice.
     own = [copy for copy in facts.left_behind if is_own_copy(facts, copy.data)]
     return "\n  ".join(f"# {_copy_command(facts, copy)}" for copy in own)
 
@@ -113,6 +120,7 @@ def _copy_command(facts: HostFacts, copy: NearbyData) -> str:
     _, last_index = copy.data.last or (0, 0)
     # This name tells the next run that the data is a copy, which may be an old one.
     aside = f"{COPY_PREFIX}{last_index}-manual"
+    # The copy is complete before anything is moved. If the command is repeated, `mv -T` fails and later writes stay.
     steps = (
         f"cd {quote(facts.conf.data_dir)}",
         "copy=$(mktemp -d member.XXXXXX)",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
@@ -34,8 +34,42 @@ OTHER_VOLUME = (
 _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within {SECONDS} s."
 
 
+@dataclass(frozen=True)
+class _OwnCopy:
+    """A copy of the data of an empty host's own member."""
+
+    host: str
+    nearby: NearbyData
+
+
+@dataclass(frozen=True)
+class _Proposal:
+    """The copy that the operator is advised to have put back, with the flags for that."""
+
+    folder: str
+    flags: Decisions
+
+    @property
+    def remedy(self) -> str:
+        """The remedy for every host. Because it is the same, it is printed once."""
+        place = f"{self.folder} on {self.flags.survivor}"
+        return f"The newest data is in {place}. To have it put back, {rerun_with(self.flags)}."
+
+
+@dataclass(frozen=True)
+class _Explanation:
+    summary: str
+    remedy: str
+
+
 def is_empty_host(facts: HostFacts) -> bool:
-    return not facts.api.is_healthy and (not facts.has_data or (facts.data is not None and facts.data.unwritten))
+    """Return whether a host has no member data in its data directory."""
+    if facts.api.is_healthy:
+        return False
+    if not facts.has_data:
+        return True
+    # An etcd that has started on the emptied directory has created a WAL, but that contains no write.
+    return facts.data is not None and facts.data.unwritten
 
 
 def lists_host(facts: HostFacts, data: DataDir) -> bool:
@@ -47,12 +81,17 @@ def lists_host(facts: HostFacts, data: DataDir) -> bool:
 
 def is_own_copy(facts: HostFacts, data: DataDir) -> bool:
     """Return whether data may be put in this host's data directory. It may be damaged, but is not another member's."""
-    if data.unread or data.busy or not lists_host(facts, data):
-        return False
-    owners = [member for member in data.members if member.id == data.node_id]
-    if not owners:
-        return data.is_damaged
-    return bool(set(owners[0].peer_urls) & set(facts.conf.peer_urls))
+    if data.unread:
+        return False  # Nothing is known about it.
+    if data.busy:
+        return False  # Some etcd is writing to it.
+    if not lists_host(facts, data):
+        return False  # It belongs to another cluster.
+    for member in data.members:
+        if member.id == data.node_id:
+            return bool(set(member.peer_urls) & set(facts.conf.peer_urls))
+    # Damaged data may no longer show whose it is. Intact data that does not list its own member cannot start.
+    return data.is_damaged
 
 
 def describe_extra_writes(copy: NearbyData, *, with_keys: bool = False) -> str:
@@ -75,12 +114,15 @@ def describe_extra_writes(copy: NearbyData, *, with_keys: bool = False) -> str:
 
 def describe_other_data(facts: HostFacts) -> str:
     """Return what was found on a host without member data, in full sentences; empty if nothing was."""
-    found = [f"Its database is at revision {facts.db_only_revision}."] if facts.db_only_revision else []
+    sentences = []
+    if facts.db_only_revision:
+        sentences.append(f"Its database is at revision {facts.db_only_revision}.")
     if facts.machine.nearby_data:
-        found.append(f"There is etcd data in {', '.join(facts.machine.nearby_data)}.")
+        sentences.append(f"There is etcd data in {', '.join(facts.machine.nearby_data)}.")
     elif facts.machine.nearby_search_timed_out:
-        found.append(_SEARCH_TIMED_OUT)
-    return " ".join([*found, *map(describe_extra_writes, facts.left_behind)])
+        sentences.append(_SEARCH_TIMED_OUT)
+    sentences += map(describe_extra_writes, facts.left_behind)
+    return " ".join(sentences)
 
 
 def chosen_copy(inventory: Inventory, survey: Survey) -> str:
@@ -92,13 +134,17 @@ def chosen_copy(inventory: Inventory, survey: Survey) -> str:
     named = [facts for facts in reached if facts.name == _chosen_host(inventory)]
     if any(facts.api.is_healthy for facts in reached):  # A quorum needs no copy whose writes it has.
         named = [replace(facts, nearby_data=facts.left_behind) for facts in named]
-    return next((path for _, path, _ in _own_copies(named)), "")
+    newest = _newest_own_copy(named)
+    return newest.nearby.folder if newest else ""
 
 
 def has_unverified_copy(facts: HostFacts) -> bool:
     """Return whether a member's data is a copy that was put back and has received nothing since. It may be an old one."""
-    last = facts.data.last if facts.data else None
-    return last is not None and any(one.startswith(f"{COPY_PREFIX}{last[1]}-") for one in facts.machine.data_entries)
+    if facts.data is None or facts.data.last is None:
+        return False
+    # Putting a copy back leaves an entry in the data directory that is named after the copy's last index.
+    _, last_index = facts.data.last
+    return any(entry.startswith(f"{COPY_PREFIX}{last_index}-") for entry in facts.machine.data_entries)
 
 
 def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:
@@ -106,7 +152,8 @@ def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:
 
     It is None for a damaged copy too. Only a real survey compares such data, and without that it would seem worthless.
     """
-    path, facts = chosen_copy(inventory, survey), survey.get(_chosen_host(inventory))
+    path = chosen_copy(inventory, survey)
+    facts = survey.get(_chosen_host(inventory))
     if not path or not isinstance(facts, HostFacts):
         return None
     data = next(copy.data for copy in facts.nearby_data if copy.folder == path)
@@ -127,11 +174,14 @@ def undecided_hosts(inventory: Inventory, survey: Survey) -> list[Problem]:
 
 def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return why there is no verdict while the chosen copy is not in place."""
-    if not (path := chosen_copy(inventory, survey)):
+    path = chosen_copy(inventory, survey)
+    if not path:
         return []
     facts = survey[_chosen_host(inventory)]
-    if isinstance(facts, HostFacts) and (problems := check_can_be_ended(facts)):
-        return problems
+    if isinstance(facts, HostFacts):
+        problems = check_can_be_ended(facts)
+        if problems:
+            return problems
     summary = f"{invocation.name('recovery')} first puts {path} back. The rest can be planned only after that."
     return undecided_hosts(inventory, survey) or [Problem("data-not-in-place", _chosen_host(inventory), summary)]
 
@@ -144,58 +194,75 @@ def find_misplaced_data(
     That is the highest revision of a database that has its WAL, or 0 if there is none. `kept` are the reached hosts
     whose history is not discarded.
     """
+    # If no member has data, the copies are all that is left, so they are reported whatever the flags say.
     if revision and inventory.consent.allows(LossKind.MISPLACED_DATA):
         return []
-    problems = []
     bootstrapped = [facts for facts in emptied if not is_empty_host(facts)]
-    path, keep = _propose_copy(inventory, kept, bootstrapped)
+    proposal = _propose_copy(inventory, kept, bootstrapped)
+    problems = []
     for facts in emptied:
-        if not inventory.consent.is_lost(facts.name) and _may_have_newer_data(facts, revision):
-            summary, remedy = _explain(facts, revision)
-            lose = "name its host with `--lost`" if keep else set_lost(facts.name)
-            if keep:  # All hosts share this remedy, so that it is printed once.
-                remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
-            abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
+        if inventory.consent.is_lost(facts.name) or not _may_have_newer_data(facts, revision):
+            continue
+        explanation = _explain(facts, revision)
+        declare_lost = Decisions(lost=(facts.name,))
+        if proposal:
+            remedy = proposal.remedy
+            lose = "name its host with `--lost`"
+            flags = proposal.flags
+        else:
+            remedy = explanation.remedy
+            lose = set_lost(facts.name)
+            # Operators paste the recommended flags, so those must not give up writes that can still be kept.
             is_needed = facts.left_behind or _may_have_whole_data(facts, revision)
-            decision = keep or Decisions(lost=() if is_needed else (facts.name,))
-            problem = Problem("misplaced-data", facts.name, summary, decisions=decision, evidence=Evidence.MISSING_DATA)
-            problems.append(problem.offering(REBUILD | Decisions(lost=(facts.name,)), remedy, abandon))
+            flags = Decisions() if is_needed else declare_lost
+        abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
+        problem = _misplaced_problem(facts, explanation.summary, flags)
+        problems.append(problem.offering(REBUILD | declare_lost, remedy, abandon))
     return problems
 
 
 def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, serving: HostFacts) -> list[Problem]:
-    """Return those of these hosts without a member that have a copy of this cluster's data with writes that its quorum lacks.
-
-    If the quorum has continued with other entries, either history may be the right one, so no flag is recommended.
-    """
+    """Return those of these hosts without a member that have a copy with writes that the quorum lacks."""
     if inventory.consent.allows(LossKind.MISPLACED_DATA):
         return []
     is_written = serving.api.status is None or serving.api.status.revision > 1
-    problems = []
     ahead = []
     for facts in hosts:
+        if not facts.left_behind or inventory.consent.is_lost(facts.name):
+            continue
+        # Data with another cluster ID is what a deliberate restore leaves. Next to an empty cluster, it may be the original.
         is_related = any(copy.data.cluster_id in (None, serving.cluster_id) for copy in facts.left_behind)
-        is_undecided = facts.left_behind and not inventory.consent.is_lost(facts.name)
-        if is_undecided and (is_related or not is_written):
+        if is_related or not is_written:
             ahead.append(replace(facts, nearby_data=facts.left_behind))
-    keep = Decisions()
-    if copies := _own_copies(ahead):
-        name, path, _ = copies[0]
-        newest = next(
-            copy for facts in ahead for copy in facts.left_behind if (facts.name, copy.folder) == (name, path)
-        )
-        if not (is_written and newest.extra and newest.extra.has_diverged):
-            keep = Decisions(survivor=name)
+
+    proposal = None
+    newest = _newest_own_copy(ahead)
+    if newest:
+        # If the quorum has continued with other writes, either history may be the right one, so no flag is recommended.
+        extra = newest.nearby.extra
+        has_diverged = is_written and extra and extra.has_diverged
+        if not has_diverged:
+            proposal = _Proposal(newest.nearby.folder, Decisions(survivor=newest.host))
+
     abandon = flags_for(LossKind.MISPLACED_DATA, serving.name)
+    problems = []
     for facts in ahead:
-        summary, remedy = _explain(facts, 0)
-        if keep:
-            remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
+        explanation = _explain(facts, 0)
+        summary = explanation.summary
+        remedy = explanation.remedy
+        flags = Decisions()
+        if proposal:
+            remedy = proposal.remedy
+            flags = proposal.flags
         elif is_written:
             summary += " The running cluster may have other writes, and only one of the two can be kept."
-        problem = Problem("misplaced-data", facts.name, summary, decisions=keep, evidence=Evidence.MISSING_DATA)
+        problem = _misplaced_problem(facts, summary, flags)
         problems.append(problem.offering(abandon, remedy, f"To give up those writes instead, {rerun_with(abandon)}."))
     return problems
+
+
+def _misplaced_problem(facts: HostFacts, summary: str, flags: Decisions) -> Problem:
+    return Problem("misplaced-data", facts.name, summary, decisions=flags, evidence=Evidence.MISSING_DATA)
 
 
 def describe_uninspected(
@@ -226,21 +293,24 @@ def _chosen_host(inventory: Inventory) -> str:
     return inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
 
 
-def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:
-    """Return the host, path and data of each copy of an empty host's own member, newest first."""
-    found = [
-        (facts.name, copy.folder, copy.data)
-        for facts in reached
-        for copy in facts.nearby_data
-        if is_empty_host(facts) and not facts.marker and is_own_copy(facts, copy.data)
-    ]
-    has_terms = all(data.last for _, _, data in found)
+def _newest_own_copy(reached: Sequence[HostFacts]) -> _OwnCopy | None:
+    """Return the newest of the copies that could be put back on these hosts."""
+    copies = []
+    for facts in reached:
+        if not is_empty_host(facts):
+            continue  # A copy never replaces a member's data.
+        if facts.marker:
+            continue  # A recovery has begun here, and has already chosen the data to keep.
+        copies += [_OwnCopy(facts.name, copy) for copy in facts.nearby_data if is_own_copy(facts, copy.data)]
+    # A copy without a readable WAL has no term. Ranking by term would put it last, however far its database goes.
+    has_terms = all(copy.nearby.data.last for copy in copies)
 
-    def rank(copy: tuple[str, str, DataDir]) -> tuple[int, int, bool, int]:
-        data = copy[2]
-        return data.last_term if has_terms else 0, _last_index(data), not data.is_damaged, data.revision or 0
+    def rank(copy: _OwnCopy) -> tuple[int, int, bool, int]:
+        data = copy.nearby.data
+        term = data.last_term if has_terms else 0
+        return term, _last_index(data), not data.is_damaged, data.revision or 0
 
-    return sorted(found, key=rank, reverse=True)
+    return max(copies, key=rank, default=None)
 
 
 def _last_index(data: DataDir) -> int:
@@ -250,33 +320,48 @@ def _last_index(data: DataDir) -> int:
 
 def _propose_copy(
     inventory: Inventory, reached: Sequence[HostFacts], bootstrapped: Sequence[HostFacts]
-) -> tuple[str, Decisions]:
-    """Return the copy that is ahead of every member's data, with the flags that keep it. Both are empty if there is none.
-
-    No flag puts a copy back on a host that has `bootstrapped` another cluster, so the proposed one must include those.
-    """
+) -> _Proposal | None:
+    """Return the copy that includes every member's data, with the flags that keep it; None if there is none."""
+    if _chosen_host(inventory):
+        return None  # The operator has already named a survivor.
     hosts = [facts for facts in reached if not inventory.consent.is_lost(facts.name)]
-    if _chosen_host(inventory) or not (copies := _own_copies(hosts)):
-        return "", Decisions()
-    name, path, best = copies[0]
+    newest = _newest_own_copy(hosts)
+    if newest is None:
+        return None
+    best = newest.nearby.data
 
-    def is_included(data: DataDir) -> bool:
-        if data.error or best.cluster_id not in (None, data.cluster_id):
-            return False
-        is_earlier = (data.last or (0, 0)) <= best.last if best.last else _last_index(data) <= _last_index(best)
-        return is_earlier and (best.revision is None or (data.revision or 0) <= best.revision)
+    member_data = [facts.data for facts in reached if facts.data and not is_empty_host(facts)]
+    rivals = [data for data in member_data if not data.error]
+    # No flag puts a copy back on a host that has bootstrapped another cluster, so the proposed one must include those.
+    for facts in bootstrapped:
+        rivals += [copy.data for copy in (*facts.nearby_data, *facts.left_behind)]
+    if not all(_includes(best, data) for data in rivals):
+        return None
+    if best.is_damaged and member_data and not newest.nearby.extra:
+        return None  # The copy would have to be salvaged, and has no write that the members lack.
 
-    rivals = [f.data for f in reached if f.data and not f.data.error and not is_empty_host(f)]
-    rivals += [copy.data for facts in bootstrapped for copy in (*facts.nearby_data, *facts.left_behind)]
-    if not all(map(is_included, rivals)):
-        return "", Decisions()
-    newest = [copy for facts in hosts if facts.name == name for copy in facts.nearby_data if copy.folder == path]
-    has_member_data = any(facts.data and not is_empty_host(facts) for facts in reached)
-    if best.is_damaged and has_member_data and not newest[0].extra:  # A salvage would gain nothing.
-        return "", Decisions()
-    rest = [copy.data for facts in hosts if facts.name != name for copy in facts.nearby_data]
-    has_all = all(map(is_included, rest)) and all(f.db_only_revision <= (best.revision or 0) for f in hosts)
-    return path, Decisions(survivor=name, accept_loss=not has_all)
+    # The next run would stop again at whatever else may be newer, so the flags must accept that loss.
+    other_copies = []
+    for facts in hosts:
+        if facts.name != newest.host:
+            other_copies += [copy.data for copy in facts.nearby_data]
+    includes_copies = all(_includes(best, data) for data in other_copies)
+    includes_databases = all(facts.db_only_revision <= (best.revision or 0) for facts in hosts)
+    flags = Decisions(survivor=newest.host, accept_loss=not (includes_copies and includes_databases))
+    return _Proposal(newest.nearby.folder, flags)
+
+
+def _includes(copy: DataDir, other: DataDir) -> bool:
+    """Return whether a copy goes at least as far as other data. What a damaged copy no longer shows is not compared."""
+    if other.error:
+        return False  # It is not known how far the other data goes.
+    if copy.cluster_id not in (None, other.cluster_id):
+        return False  # The positions of different clusters cannot be compared.
+    if copy.revision is not None and (other.revision or 0) > copy.revision:
+        return False
+    if copy.last is None:  # Without its WAL, the copy has an index but no term.
+        return _last_index(other) <= _last_index(copy)
+    return (other.last or (0, 0)) <= copy.last
 
 
 def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
@@ -293,41 +378,58 @@ def _has_uncompared_database(facts: HostFacts, revision: int) -> bool:
 def _may_have_whole_data(facts: HostFacts, revision: int) -> bool:
     """Return whether a corrected setting or another search may find the member's data, so that nothing need be lost."""
     if facts.machine.nearby_data:
-        return f"{facts.conf.data_dir}/member/wal" in facts.machine.nearby_data
+        return _has_wal_in_default_place(facts)
+    # Unless the host has such a database, it is in doubt only because the search has timed out.
     return not _has_uncompared_database(facts, revision)
 
 
-def _explain(facts: HostFacts, revision: int) -> tuple[str, str]:
+def _has_wal_in_default_place(facts: HostFacts) -> bool:
+    """Return whether it looks as if `wal-dir` was set without moving the WAL."""
+    return f"{facts.conf.data_dir}/member/wal" in facts.machine.nearby_data
+
+
+def _explain(facts: HostFacts, revision: int) -> _Explanation:
+    """Return why a host may have newer data, and how to get at it."""
     conf = facts.conf
-    if f"{conf.data_dir}/member/wal" in facts.machine.nearby_data:
+    if _has_wal_in_default_place(facts):
         summary = f"There is a WAL in {conf.data_dir}/member/wal, but none in {conf.wal_dir}."
-        return summary, f"If it is this member's WAL, correct {conf.locate('wal-dir')}."
-    if facts.machine.nearby_data:
-        in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
-        if not is_empty_host(facts):
-            in_place = "the data in {} belongs to another history"
-        summary = f"There is etcd data in {', '.join(facts.machine.nearby_data)}, but {in_place.format(conf.data_dir)}."
-        summary = " ".join([summary, *map(describe_extra_writes, facts.left_behind)])
-        if set(facts.machine.nearby_data) & set(facts.machine.volume_data):
-            summary += f" {OTHER_VOLUME}"
-        if not is_empty_host(facts):
-            return (
-                summary,
-                "If you need that data, stop etcd there, move the present `member` directory aside, and rerun.",
-            )
-        if _own_copies([facts]):
-            return summary, f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
-        if any(copy.data.unread for copy in facts.nearby_data):
-            return summary, "That data could not be fetched. Check the connection and the disk (dmesg), then rerun."
-        return summary, lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())
-    if not _has_uncompared_database(facts, revision):
-        return (
-            f"{_SEARCH_TIMED_OUT} Its data may have been moved there.",
-            "Rerun. The second search is faster, because the directories are cached.",
+        remedy = f"If it is this member's WAL, correct {conf.locate('wal-dir')}."
+    elif facts.machine.nearby_data:
+        summary = _describe_nearby_data(facts)
+        remedy = _advise_on_nearby_data(facts)
+    elif _has_uncompared_database(facts, revision):
+        summary = f"Its database is at revision {facts.db_only_revision}, but has no WAL."
+        remedy = lines(
+            f"Find its WAL and put it back into {conf.wal_dir}.",
+            "If the WAL is gone for good and you need this database, salvage it:",
+            salvage_command(),
         )
-    summary = f"Its database is at revision {facts.db_only_revision}, but has no WAL."
-    return summary, lines(
-        f"Find its WAL and put it back into {facts.conf.wal_dir}.",
-        "If the WAL is gone for good and you need this database, salvage it:",
-        salvage_command(),
-    )
+    else:
+        summary = f"{_SEARCH_TIMED_OUT} Its data may have been moved there."
+        remedy = "Rerun. The second search is faster, because the directories are cached."
+    return _Explanation(summary, remedy)
+
+
+def _describe_nearby_data(facts: HostFacts) -> str:
+    data_dir = facts.conf.data_dir
+    if not is_empty_host(facts):
+        in_place = f"the data in {data_dir} belongs to another history"
+    elif facts.has_data:
+        in_place = f"the data in {data_dir} was never written to"
+    else:
+        in_place = f"none in {data_dir}"
+    sentences = [f"There is etcd data in {', '.join(facts.machine.nearby_data)}, but {in_place}."]
+    sentences += map(describe_extra_writes, facts.left_behind)
+    if set(facts.machine.nearby_data) & set(facts.machine.volume_data):
+        sentences.append(OTHER_VOLUME)
+    return " ".join(sentences)
+
+
+def _advise_on_nearby_data(facts: HostFacts) -> str:
+    if not is_empty_host(facts):  # Requorum puts a copy back only on an empty host.
+        return "If you need that data, stop etcd there, move the present `member` directory aside, and rerun."
+    if _newest_own_copy([facts]):
+        return f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
+    if any(copy.data.unread for copy in facts.nearby_data):  # It may be intact, so it is not called unusable.
+        return "That data could not be fetched. Check the connection and the disk (dmesg), then rerun."
+    return lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())

@@ -19,28 +19,34 @@ def is_other_etcd(facts: HostFacts, process: Process) -> bool:
     Other data alone does not show that, because the member's directory may have been moved or its settings edited.
     """
     conf = facts.conf
-    # With observed settings, the unit may be unknown, or that of a supervisor with several programs.
-    is_in_own_unit = facts.advisor.edits_settings and process.belongs_to(facts.unit.runtime.unit)
-    if not process.has_arguments or is_in_own_unit:
+    if not process.has_arguments:
+        return False  # It is starting or exiting, so nothing shows that it has other settings.
+    # The member's unit starts only the member. That does not hold if the settings were merely observed, because the
+    # unit may then be unknown, or that of a supervisor with several programs.
+    if facts.advisor.edits_settings and process.belongs_to(facts.unit.runtime.unit):
         return False
     has_own_name = (process.setting("name") or "default") == conf.name
     if not process.uses_data_of(conf):
-        return not has_own_name
+        return not has_own_name  # With the member's name, it may have started before `data-dir` was edited.
     if not process.only_open:
-        return False
+        return False  # It has no data open outside the member's directories.
     if process.data_dir:  # Another container may have its own directory at the same path.
         return not has_own_name and all(file.is_hidden or file.is_deleted for file in process.only_open)
+
+    # Its arguments name no data directory, so only its open files show which one it uses.
     if _data_directory(process) in ("", conf.data_dir):
         return False
     if process.config_file:
         return _reads_other_file(facts, process)
-    # It uses etcd's default directory, which a container's volume may have under any name.
-    return not (has_own_name and (facts.image or basename(conf.data_dir) == f"{conf.name}.etcd"))
+    # It uses etcd's default directory, NAME.etcd, which a container's volume may have under any name.
+    member_may_use_default = facts.image or basename(conf.data_dir) == f"{conf.name}.etcd"
+    return not (has_own_name and member_may_use_default)
 
 
 def _reads_other_file(facts: HostFacts, process: Process) -> bool:
     if facts.image:  # The member's file has another path in its container, but no container runs in a login session.
         return process.unit.startswith(("session-", "ssh"))
+    # The path may be relative to a working directory that is not known.
     ending = process.config_file.removeprefix("./")
     return not any(path == ending or path.endswith(f"/{ending}") for path in facts.conf.texts)
 
@@ -53,12 +59,16 @@ def _data_directory(process: Process) -> str:
 
 def member_processes(facts: HostFacts) -> list[Process]:
     """Return the etcd processes that may be the member, started on its configured data directory."""
-    return [one for one in facts.processes if one.uses_data_of(facts.conf) and not is_other_etcd(facts, one)]
+    on_own_data = [process for process in facts.processes if process.uses_data_of(facts.conf)]
+    return [process for process in on_own_data if not is_other_etcd(facts, process)]
 
 
 def other_processes(facts: HostFacts) -> list[Process]:
+    """Return the etcd processes that are known not to be the member."""
     own = member_processes(facts)
-    return [one for one in facts.processes if is_other_etcd(facts, one) or (own and one not in own)]
+    if own:  # The member is accounted for, so even a process with its name is a second etcd.
+        return [process for process in facts.processes if process not in own]
+    return [process for process in facts.processes if is_other_etcd(facts, process)]
 
 
 def find_other_processes(facts: HostFacts) -> list[Problem]:
@@ -66,7 +76,8 @@ def find_other_processes(facts: HostFacts) -> list[Problem]:
     problems = []
     for process in other_processes(facts):
         needed = facts.conf.client_ports | facts.conf.peer_ports
-        ports = [str(one.port) for one in facts.machine.listeners if one.pid == process.pid and one.port in needed]
+        held = [listener.port for listener in facts.machine.listeners if listener.pid == process.pid]
+        ports = [str(port) for port in held if port in needed]
         summary = lines(
             "Another etcd is running, which was not started with the member's settings: "
             f"process {process.pid} (data directory {_data_directory(process) or 'unknown'}).",

@@ -12,8 +12,8 @@ from requorum.common.wording import as_sentence, lines, set_lost
 from requorum.etcd.api.responses import MemberList
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
-from requorum.hosts.diagnosis.hazards.blockers import forced_data_unavailable
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_unused_copies
+from requorum.hosts.diagnosis.hazards.other_recoveries import forced_data_unavailable
 from requorum.hosts.diagnosis.lineage import is_half_forced, removals
 from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.hosts.diagnosis.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
@@ -63,15 +63,27 @@ class _Membership:
         """
         if self.predates_join_rollback(marker):
             return True
-        if marker.bump is not None and marker.bump.cluster_id == self.cluster_id:  # A restore forgets the removals.
+        # A bump has restored this cluster after the forced start. A restore forgets the removals, so it would look older.
+        if marker.bump is not None and marker.bump.cluster_id == self.cluster_id:
             return False
-        voters = {id_of(line) for line in marker.members if not is_learner(line)}
-        if len(voters) < 2:
-            return default
-        own = {id_of(m) for m in marker.members if any(host_of(url) in survivor_addresses for url in urls_of(m))}
-        if len(self.ids & voters - own) > (0 if own else 1):
-            return True
-        return self.removed is not None and not voters - self.ids <= self.removed
+        old_voters = {id_of(line) for line in marker.members if not is_learner(line)}
+        if len(old_voters) < 2:
+            return default  # The marker names no voter that was to be removed.
+
+        survivor_ids = set()
+        for line in marker.members:
+            if any(host_of(url) in survivor_addresses for url in urls_of(line)):
+                survivor_ids.add(id_of(line))
+        still_listed = self.ids & old_voters
+        if survivor_ids and still_listed - survivor_ids:
+            return True  # It has a voter that was to be removed.
+        if not survivor_ids and len(still_listed) > 1:
+            return True  # It is unknown which of them is the survivor, but only one can be.
+
+        if self.removed is None:
+            return False
+        # An old voter that is neither listed nor removed had not even been added when this list was current.
+        return bool(old_voters - self.ids - self.removed)
 
     def predates_join_rollback(self, marker: Marker) -> bool:
         """Return whether this list has the voter that the survivor dropped when it was forced a second time."""
@@ -107,13 +119,16 @@ def loss_with_quorum(
             f"In that case emptied hosts have bootstrapped this one, and your data is only on {names}.",
         )
         return Loss(text, volatile=(position,))
-    membership = _Membership(frozenset(m.id for m in listed.members))
-    was_forced = any(
-        not membership.predates_force(f.forced_by, _peer_addresses(f), default=False)
-        for f in reached
-        if f.forced_by and not is_half_forced(f)
-    )
-    return SINCE_FORCED if was_forced else NO_LOSS
+    membership = _Membership(frozenset(member.id for member in listed.members))
+    for facts in reached:
+        if facts.forced_by is None:
+            continue
+        if is_half_forced(facts):
+            continue  # That forced start elected no leader, so the running cluster does not come from it.
+        # The record is written before the forced start. If the old members still serve, their cluster has lost nothing.
+        if not membership.predates_force(facts.forced_by, _peer_addresses(facts), default=False):
+            return SINCE_FORCED
+    return NO_LOSS
 
 
 def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = ()) -> Loss:
@@ -130,7 +145,9 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     gone += emptied_hosts(survey)
     unused_copies = [describe_unused_copies(facts) for facts in reached if facts.left_behind]
     blank_voters = find_blank_voters(reached)
-    if blank_voters and (uninspected or gone or len(blank_voters) > 1):
+    # A committed write was on a majority. If only one member has forgotten it, the data of another would have shown it.
+    lacks_second_copy = uninspected or gone or len(blank_voters) > 1
+    if blank_voters and lacks_second_copy:
         others = ", ".join(dict.fromkeys([*(facts.name for facts in blank_voters), *uninspected, *gone]))
         text = lines(
             f"Unknown. {names_of(blank_voters)} lost its data, and then helped to elect a leader that may have lagged.",
@@ -148,7 +165,10 @@ def _is_inspected(facts: HostFacts | UnreachableHost) -> bool:
     if isinstance(facts, UnreachableHost):
         return isinstance(facts, EmptiedHost)
     data = facts.data
-    return data is None or not data.error or bool(data.db or data.log or facts.forks)
+    if data is None or not data.error:
+        return True
+    # Damaged data counts if some part of it could still be compared with the other members.
+    return bool(data.db or data.log or facts.forks)
 
 
 def find_lost_survivors(
@@ -162,20 +182,30 @@ def find_lost_survivors(
 
     `discarded` has the reason for each host whose data belongs to another history.
     """
-    reached, membership, found = reached_hosts(survey), _current_membership(current), dict[str, LostSurvivor]()
+    membership = _current_membership(current)
+    if not membership.ids:
+        return {}  # There is no older data to fall back to.
+    reached = reached_hosts(survey)
+    lost_survivors = {}
     for name, facts in survey.items():
         addresses = addresses_of_host(name, inventory, survey)
         if isinstance(facts, HostFacts):
             is_gone = name in discarded or (not facts.api.is_healthy and lacks_usable_data(facts))
-            marker = _forcing_marker(facts, reached) if is_gone else None
+            if not is_gone:
+                continue
+            marker = _forcing_marker(facts, reached)
             cause = discarded.get(name) or as_sentence(describe_unusable_data(facts))
             addresses |= _peer_addresses(facts)
-        else:
-            marker = _marker_naming(name, reached) if is_declared_lost(name, inventory, survey) else None
+        elif is_declared_lost(name, inventory, survey):
+            marker = _marker_naming(name, reached)
             cause = f"{describe_lost(facts)} Whether the forced start took place is unknown."
-        if marker is not None and membership.ids and membership.predates_force(marker, addresses, default=True):
-            found[name] = LostSurvivor(name, marker.recovery, membership.predates_join_rollback(marker), cause)
-    return found
+        else:
+            continue  # It may still have its data. `other_recovery` refuses until that is known.
+        # If the marker cannot tell, the loss is assumed, so that the operator is asked.
+        if marker is not None and membership.predates_force(marker, addresses, default=True):
+            forced_twice = membership.predates_join_rollback(marker)
+            lost_survivors[name] = LostSurvivor(name, marker.recovery, forced_twice, cause)
+    return lost_survivors
 
 
 def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, survey: Survey) -> list[Problem]:
@@ -203,12 +233,14 @@ def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, su
 
 def _possible_joiners(lost: Mapping[str, LostSurvivor], inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return the unreachable hosts that may have joined a lost survivor after its forced start, and have its writes."""
+    if not lost:
+        return []
     writes = " and the ".join(survivor.writes for survivor in lost.values())
     summary = f"It is unreachable, and may have joined the recovered cluster. It may have the {writes}."
     return [
         forced_data_unavailable(name, summary, inventory, survey)
         for name, facts in survey.items()
-        if lost and not isinstance(facts, HostFacts) and not is_declared_lost(name, inventory, survey)
+        if not isinstance(facts, HostFacts) and not is_declared_lost(name, inventory, survey)
     ]
 
 
@@ -217,39 +249,52 @@ def _peer_addresses(facts: HostFacts) -> set[str]:
 
 
 def _forcing_marker(facts: HostFacts, reached: Sequence[HostFacts]) -> Marker | None:
-    """Return the marker of the recovery that has forced this member, or may have.
-
-    A recovery writes forced.json just before the forced start, so a survivor with only a recovery marker was not
-    forced. If the host was reprovisioned, only the markers on other hosts are left. A recovery of a cluster with quorum
-    also writes markers, but forces no member.
-    """
-    forced, marker = facts.forced_by, facts.marker
+    """Return the marker of the recovery that has forced this member, or may have."""
+    forced = facts.forced_by
+    marker = facts.marker
     if forced is None and marker is None:
+        # If the host was reprovisioned, only the markers on other hosts are left.
         return _marker_naming(facts.name, reached)
-    if forced is None or not forced.forces:
-        return None
+    if forced is None:
+        return None  # A recovery writes forced.json just before the forced start, so it did not get that far.
+    if not forced.forces:
+        return None  # The forced data was discarded, and the host has rejoined as a new member.
     # Until the recovery ends, only its marker records a second forced start.
-    return replace(forced, way_back=marker.way_back) if marker and marker.recovery == forced.recovery else forced
+    if marker and marker.recovery == forced.recovery:
+        return replace(forced, way_back=marker.way_back)
+    return forced
 
 
 def _marker_naming(survivor: str, reached: Sequence[HostFacts]) -> Marker | None:
     """Return a marker that says this host was to be forced. It does not say whether that happened."""
-    markers = (f.marker for f in reached if f.marker is not None)
-    return next((marker for marker in markers if marker.forces and marker.survivor == survivor), None)
+    for facts in reached:
+        marker = facts.marker
+        # A recovery of a cluster with quorum also names a survivor, but forces no member.
+        if marker is not None and marker.forces and marker.survivor == survivor:
+            return marker
+    return None
 
 
 def _current_membership(current: Sequence[HostFacts]) -> _Membership:
     """Return the member list of the healthy members, or else that of the newest readable WAL."""
-    lists = [f.api.members for f in current if f.api.is_healthy and f.api.members is not None]
+    lists = [facts.api.members for facts in current if facts.api.is_healthy and facts.api.members is not None]
     if lists:
-        return _Membership(frozenset(m.id for listed in lists for m in listed.members))
-    readable = [
-        (f, f.data)
-        for f in current
-        if f.data is not None and not f.data.error and not f.data.unwritten and not is_half_forced(f)
-    ]
-    newest = max(readable, key=lambda pair: pair[1].last or (0, 0), default=None)
-    if newest is None:
+        ids: set[int] = set()
+        for listed in lists:
+            ids.update(member.id for member in listed.members)
+        return _Membership(frozenset(ids))
+
+    readable = []
+    for facts in current:
+        data = facts.data
+        if data is None or data.error:
+            continue
+        if data.unwritten:
+            continue  # An emptied host has taken this list from its settings.
+        if is_half_forced(facts):
+            continue  # No cluster has ever had the list that an interrupted forced start leaves.
+        readable.append((facts, data))
+    if not readable:
         return _Membership(frozenset())
-    facts, data = newest
-    return _Membership(frozenset(m.id for m in data.members), removals(facts), data.cluster_id)
+    host, newest = max(readable, key=lambda host_and_data: host_and_data[1].last or (0, 0))
+    return _Membership(frozenset(member.id for member in newest.members), removals(host), newest.cluster_id)

@@ -23,6 +23,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.assessment.histories import History
 from requorum.hosts.diagnosis.assessment.hosts import Standing, assess_discarded, note_interference
 from requorum.hosts.diagnosis.assessment.means import NO_MEANS, Means
@@ -50,7 +51,8 @@ from requorum.run.verdict import Verdict as Verdict
 def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -> HostDiagnosis:
     """Return the diagnosis of a cluster, given what was read from each etcd host."""
     surveyed = Surveyed(inventory, _note_means(survey, means), means)
-    if early := _find_interrupted_work(surveyed) or _check_survey(surveyed):
+    early = _find_interrupted_work(surveyed) or _check_survey(surveyed)
+    if early:
         return early
     selection = select_history(inventory, surveyed.reached, means)
     if selection.problems:
@@ -65,22 +67,38 @@ def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -
 
 def _note_means(survey: Survey, means: Means) -> Survey:
     """Note on each host whether the run can start its member, and which certificates it will have replaced by then."""
-    found, has_quorum = dict(survey), any(facts.api.is_healthy for facts in reached_hosts(survey))
-    for facts in reached_hosts(survey) if means.repairs or means.renewed else ():
-        data, renewed = facts.data, means.renewed.get(facts.name, ())
-        if renewed and has_quorum and data and data.busy and data.log:  # It follows the quorum, but cannot be queried.
-            data = replace(data, error="", busy=False)
+    noted = dict(survey)
+    if not means.repairs and not means.renewed:
+        return noted
+    reached = reached_hosts(survey)
+    has_quorum = any(facts.api.is_healthy for facts in reached)
+    for facts in reached:
+        data = facts.data
+        renewed = means.renewed.get(facts.name, ())
+        # A member with an invalid certificate cannot be queried, but may still follow the quorum. Its database then
+        # changes while it is read. That must not block the run that replaces the certificate.
+        if renewed and has_quorum:
+            data = _ignore_busy_database(data)
         certificates = replace(facts.certificates, renewed=renewed)
-        found[facts.name] = replace(facts, data=data, certificates=certificates, may_start=START in means.repairs)
-    return found
+        noted[facts.name] = replace(facts, data=data, certificates=certificates, may_start=START in means.repairs)
+    return noted
+
+
+def _ignore_busy_database(data: DataDir | None) -> DataDir | None:
+    """Return the data as readable if etcd was writing to its database, provided that its WAL was read."""
+    if data and data.busy and data.log:
+        return replace(data, error="", busy=False)
+    return data
 
 
 def _find_interrupted_work(surveyed: Surveyed) -> HostDiagnosis | None:
     """Return the diagnosis of a restore or a swap of data that has to be finished before the data can be judged."""
     restore = find_resumable(surveyed.reached)
+    # The ordinary rules take over once the restored cluster serves, or has lost so much that the restore cannot finish.
     if restore and not (restore.is_serving or restore.needs_recovery):
         return unproven((restore.describe(),), [restore.refuse_other(None)])
 
+    # A revision bump swaps the survivor's data for a copy. In the middle of that, the rules would take the data for lost.
     bootstrapped = tuple(filter(is_empty_control_plane, surveyed.reached))
     swapping = find_interrupted_swap(surveyed.reached, [facts.name for facts in bootstrapped])
     if swapping is None:
@@ -98,7 +116,8 @@ def _check_survey(surveyed: Surveyed) -> HostDiagnosis | None:
     if not problems:
         return None
     # One command has to include the decisions that follow once the chosen copy is put back.
-    if later := with_chosen_copy(surveyed.inventory, surveyed.survey):
+    later = with_chosen_copy(surveyed.inventory, surveyed.survey)
+    if later:
         following = diagnose(surveyed.inventory, later, means=replace(surveyed.means, compare=None))
         problems += [problem for problem in following.problems if problem.decisions]
     return unproven((), problems)
@@ -113,15 +132,18 @@ def _judge(hosts: Hosts) -> HostDiagnosis:
     """Return the mildest plan that can work for the kept history, or the refusal of the first rule that objects."""
     assessed = tuple(hosts.assessments.values())
     unreplaced = tuple(assessment for assessment in assessed if assessment.standing is not Standing.FAULTY)
-    if problems := first_objection(rules.EVERY_CLUSTER, hosts):
+    problems = first_objection(rules.EVERY_CLUSTER, hosts)
+    if problems:
         return replace(unproven((), problems), assessments=unreplaced, excess=hosts.undecided_excess)
     diagnosis = with_quorum.judge(hosts) if hosts.healthy else without_quorum.judge(hosts)
+
+    # If every member is faulty, there is no cluster to rejoin, so none is reported as being replaced.
     can_rejoin = hosts.healthy or any(not candidate.fault for candidate in hosts.candidates)
     diagnosis = replace(diagnosis, assessments=assessed if can_rejoin else unreplaced)
     diagnosis = replace(
         diagnosis, proof=(*diagnosis.proof, *map(str, diagnosis.replaced), *moves.describe_moves(hosts))
     )
-    if diagnosis.possible_loss:
+    if diagnosis.possible_loss:  # A refusal without a plan states no loss.
         given_up = tuple(excess.loss for excess in hosts.excess)
         diagnosis = replace(diagnosis, possible_loss=replace(diagnosis.possible_loss, given_up=given_up))
     obstacles = moves.obstacles(hosts, diagnosis.survivor, (diagnosis.survivor, *diagnosis.joiners))
@@ -129,6 +151,7 @@ def _judge(hosts: Hosts) -> HostDiagnosis:
 
 
 def _add_earlier_recoveries(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDiagnosis:
+    """Add the members that earlier recoveries have removed, and the writes that are lost with their survivors."""
     stale = hosts.stale
     losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
     diagnosis = replace(
@@ -145,19 +168,26 @@ def _add_earlier_recoveries(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDiagn
 def _consider_rejoined_voters(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDiagnosis:
     """Prefer a forced start with a revision bump if emptied voters have restored the quorum. See `assessment.rejoined`."""
     rejoined = find_rejoined_voters(hosts.kept)
-    if rejoined is None or diagnosis.verdict is Verdict.UNPROVEN:
+    if rejoined is None:
+        return diagnosis
+    # The second judgement below ignores the data of the rejoined hosts, and could miss what a rule has objected to.
+    if diagnosis.verdict is Verdict.UNPROVEN:
         return diagnosis
     if rejoined.allows_bump(hosts.inventory):
         survey = note_interference(hosts.survey, rejoined.selection)
         discarded = (*diagnosis.having(Standing.APART), *rejoined.assess())
         forced = _judge(classify(hosts.inventory, survey, hosts.means, discarded))
+        # If the force is refused, a cluster that serves keeps its ordinary plan, and does without the bump.
         if forced.acts or not rejoined.survivor.api.is_healthy:
+            # That judgement only assumes that there is no quorum, so its proof must not claim it.
             proof = (rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM))
             meaning = ""
             if forced.verdict is Verdict.LOST:
                 meaning = "Quorum was lost, and has returned only through a member that lost its data."
             return replace(forced, proof=proof, meaning=meaning, settling=rejoined.is_electing)
-    return replace(diagnosis, possible_loss=diagnosis.possible_loss and Loss(rejoined.loss_without_bump))
+    if not diagnosis.possible_loss:
+        return diagnosis
+    return replace(diagnosis, possible_loss=Loss(rejoined.loss_without_bump))
 
 
 def _check_stoppable(diagnosis: HostDiagnosis, surveyed: Surveyed) -> HostDiagnosis:
@@ -172,15 +202,18 @@ def _add_other_histories(diagnosis: HostDiagnosis, surveyed: Surveyed, selection
     removers = find_stale_members(surveyed.reached)
     returned = set()
     for facts in surveyed.reached:
+        # A removal counts only if the kept history has made it.
         is_removed = facts.name in removers and removers[facts.name] not in diagnosis.other_cluster
         if is_removed and facts.name in selection.bootstrapped and not stays_stopped(facts):
             returned.add(facts.name)
     inventory = surveyed.inventory
     loss = diagnosis.possible_loss
+    if loss:
+        loss = replace(loss, other_histories=selection.describe_loss(inventory))
     return replace(
         diagnosis,
         proof=(*selection.describe(), *diagnosis.proof),
-        possible_loss=loss and replace(loss, other_histories=selection.describe_loss(inventory)),
+        possible_loss=loss,
         stale_members=in_order(inventory, {*diagnosis.stale_members, *returned}),
         unfenced=in_order(inventory, {*diagnosis.unfenced, *returned}),
         is_survivor_exposed=diagnosis.survivor in selection.exposed,
@@ -190,14 +223,15 @@ def _add_other_histories(diagnosis: HostDiagnosis, surveyed: Surveyed, selection
 def _name_root_cause(diagnosis: HostDiagnosis, surveyed: Surveyed) -> HostDiagnosis:
     """Replace the findings that only follow from hidden data with that cause. A plan that does not need it stays."""
     problems = tuple(with_hidden_data(diagnosis.problems, surveyed.reached, surveyed.inventory))
-    needed = {
-        diagnosis.survivor,
-        *(f.name for f in surveyed.reached if f.name in diagnosis.others and f.machine.inaccessible),
-    }
+    needed = {diagnosis.survivor}
+    for facts in surveyed.reached:
+        if facts.name in diagnosis.others and facts.machine.inaccessible:
+            needed.add(facts.name)
     if diagnosis.acts and any(problem.host in needed for problem in problems):
         return unproven((), problems)  # The plan would keep what is below a mount point, or replace unseen data.
     if diagnosis.may_continue or problems == diagnosis.problems:
         return diagnosis
+    # The proof and the advice repeat the old problems, so the refusal is built again.
     headlines = {problem.headline for problem in diagnosis.problems}
     proof = tuple(line for line in diagnosis.proof if line not in headlines)
     return replace(diagnosis, proof=proof, problems=(), advice=()).refused(problems)

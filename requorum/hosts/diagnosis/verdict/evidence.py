@@ -25,16 +25,22 @@ NO_QUORUM = Routine("No member responds to a linearizable read.")
 def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
     healthy = quorum.hosts.healthy
     count = f"{len(healthy)} of {len(quorum.listed.voters)} voting members"
-    found: list[str] = [Routine(f"{count} respond to a linearizable read: {names_of(healthy)}.")]
-    found += [f"{f.name}: {as_sentence(text)}" for f in healthy for text in f.v2.differences(f.api.members)]
-    found += [str(problem) for f in healthy for problem in check_data_directory(f)]
-    found += [describe_unstarted(one.member) for one in quorum.having(MemberState.NEVER_STARTED)]
-    found += quorum.hosts.disagreement.evidence if quorum.hosts.disagreement else ()
-    if quorum.is_written:
-        found += describe_data_left_behind(healthy)
+    proof: list[str] = [Routine(f"{count} respond to a linearizable read: {names_of(healthy)}.")]
+    for facts in healthy:
+        for difference in facts.v2.differences(facts.api.members):
+            proof.append(f"{facts.name}: {as_sentence(difference)}")
+    # A member that serves without its data directory gets only a warning here, because the cluster still works.
+    for facts in healthy:
+        proof += map(str, check_data_directory(facts))
+    for unstarted in quorum.having(MemberState.NEVER_STARTED):
+        proof.append(describe_unstarted(unstarted.member))
+    if quorum.hosts.disagreement:
+        proof += quorum.hosts.disagreement.evidence
+    if quorum.is_written:  # In an empty cluster, `rules.data_left_behind` reports such data.
+        proof += describe_data_left_behind(healthy)
     else:
-        found.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
-    return tuple(found)
+        proof.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
+    return tuple(proof)
 
 
 def describe_failed_voter(voter: ClassifiedMember, *, is_unseen: bool) -> str:
@@ -49,54 +55,72 @@ def describe_unserved_quorum(hosts: Hosts) -> tuple[str, ...]:
 
 
 def describe_outage(outage: Outage) -> tuple[str, ...]:
+    proof: list[str] = list(describe_unserved_quorum(outage.hosts)) or [NO_QUORUM]
     names = member_names(voter.member for voter in outage.voters)
-    return (
-        *(describe_unserved_quorum(outage.hosts) or (NO_QUORUM,)),
+    proof.append(
         Routine(
             f"The newest WAL, on {outage.newest.name}, lists {len(outage.voters)} voting members: {names}. "
             f"A quorum needs {outage.quorum}."
-        ),
-        *(_describe_voter(voter, outage) for voter in outage.voters if voter.state is not MemberState.NEVER_STARTED),
-        *(describe_unstarted(m) for m in outage.hostless if m not in outage.unverified),
-        *outage.stale_copies,
+        )
     )
+    for voter in outage.voters:
+        if voter.state is not MemberState.NEVER_STARTED:
+            proof.append(_describe_voter(voter, outage))
+    for member in outage.hostless:
+        if member not in outage.unverified:  # Otherwise it is not established that it has never started.
+            proof.append(describe_unstarted(member))
+    return (*proof, *outage.stale_copies)
 
 
 def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
-    name, facts = member_name(voter.member), voter.facts
+    name = member_name(voter.member)
     subject = name if voter.host in ("", name) else f"{name} on {voter.host}"
     if voter.member in outage.unstarted:
         subject += " (added, no start recorded)"
-    if facts and facts.name in outage.hosts.discarded:
-        return f"{subject}: {outage.hosts.assessments[facts.name].reason} {describe_state(facts)}"
-    surveyed = outage.survey.get(voter.host)
-    if voter.state is MemberState.LOST and isinstance(surveyed, UnreachableHost):
-        return f"{subject}: {describe_lost(surveyed)}"
-    if voter.state is MemberState.LOST:
-        return f"{subject}: The host is not in the inventory and declared lost."
+    facts = voter.facts
     if facts is None:
-        where = "The host is unreachable." if voter.host else "Its host is not in the inventory."
-        if isinstance(surveyed, HostWithoutMember):
-            where = f"The host {NO_MEMBER}."
-        if listeners := describe_listeners(addresses_of_member(voter.member), outage.survey):
-            return f"{subject}: {where} The member is running, so it cannot count as lost: {listeners}"
-        return f"{subject}: {where} The member may be running."
+        return f"{subject}: {_describe_unreached(voter, outage)}"
+    if facts.name in outage.hosts.discarded:  # Its data belongs to another history, and says nothing about this voter.
+        return f"{subject}: {outage.hosts.assessments[facts.name].reason} {describe_state(facts)}"
     if voter.state is MemberState.REPLACED:
         return f"{subject}: It cannot return with its data. {describe_state(facts)}"
     if voter.state is MemberState.HALF_FORCED:
         return f"{subject}: A forced start began but elected no leader. It can only be forced again."
-    data = "Its data is intact." if voter.state is MemberState.INTACT else as_sentence(describe_unusable_data(facts))
-    line = f"{subject}: {data} {describe_state(facts)}"
-    return Routine(line) if voter.state is MemberState.INTACT or facts.machine.data_hidden else line
+    if voter.state is MemberState.INTACT:
+        return Routine(f"{subject}: Its data is intact. {describe_state(facts)}")
+    line = f"{subject}: {as_sentence(describe_unusable_data(facts))} {describe_state(facts)}"
+    # Hidden data is reported as a problem of its own, which the terminal need not show twice.
+    return Routine(line) if facts.machine.data_hidden else line
+
+
+def _describe_unreached(voter: ClassifiedMember, outage: Outage) -> str:
+    surveyed = outage.survey.get(voter.host)
+    if voter.state is MemberState.LOST:
+        if isinstance(surveyed, UnreachableHost):
+            return describe_lost(surveyed)
+        return "The host is not in the inventory and declared lost."
+    if isinstance(surveyed, HostWithoutMember):
+        where = f"The host {NO_MEMBER}."
+    elif voter.host:
+        where = "The host is unreachable."
+    else:
+        where = "Its host is not in the inventory."
+    listeners = describe_listeners(addresses_of_member(voter.member), outage.survey)
+    if listeners:
+        return f"{where} The member is running, so it cannot count as lost: {listeners}"
+    return f"{where} The member may be running."
 
 
 def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
-    causes = dict.fromkeys(find_superseded(hosts.kept), "The cluster was restored without it")
-    return tuple(
-        f"{facts.name}: {causes.get(facts.name, 'Its member was removed')}, according to {hosts.removed_by[facts.name]}. "
-        f"{_describe_stale_data(facts)} It must be fenced before anything else."
-        for facts in hosts.stale
-    )
+    superseded = set(find_superseded(hosts.kept))
+    proof = []
+    for facts in hosts.stale:
+        cause = "The cluster was restored without it" if facts.name in superseded else "Its member was removed"
+        proof.append(
+            f"{facts.name}: {cause}, according to {hosts.removed_by[facts.name]}. "
+            f"{_describe_stale_data(facts)} It must be fenced before anything else."
+        )
+    return tuple(proof)
 
 
 def _describe_stale_data(facts: HostFacts) -> str:

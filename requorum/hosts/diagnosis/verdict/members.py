@@ -127,7 +127,7 @@ class Hosts(Surveyed):
     """The writes in `excess` whose loss neither the operator nor an unfinished recovery has accepted."""
 
     def having(self, standing: Standing) -> dict[str, Assessment]:
-        return {name: one for name, one in self.assessments.items() if one.standing is standing}
+        return {name: assessment for name, assessment in self.assessments.items() if assessment.standing is standing}
 
     @property
     def replaced(self) -> dict[str, Assessment]:
@@ -177,6 +177,7 @@ class Hosts(Surveyed):
 
     @property
     def staying(self) -> list[HostFacts]:
+        """The healthy hosts whose members are not going to be replaced."""
         return [facts for facts in self.healthy if facts.name not in self.replaced]
 
 
@@ -220,7 +221,7 @@ class Quorum:
     def outsiders(self) -> set[str]:
         """The reached hosts that have no member in this cluster, or will have none after the removals."""
         staying = self.member_hosts - {member.host for member in self.to_remove}
-        return {f.name for f in self.hosts.reached if f.name not in staying} | self.hosts.removed_by.keys()
+        return {facts.name for facts in self.hosts.reached if facts.name not in staying} | self.hosts.removed_by.keys()
 
     @property
     def joiners(self) -> set[str]:
@@ -252,7 +253,8 @@ class Outage:
     @property
     def hostless(self) -> tuple[Member, ...]:
         """Those of `unstarted` that have no host in the inventory, and at whose URLs nothing responds."""
-        return tuple(m for m in self.unstarted if not self.hosts.host_of(m) and not accepts_connections(m, self.survey))
+        without_host = [member for member in self.unstarted if not self.hosts.host_of(member)]
+        return tuple(member for member in without_host if not accepts_connections(member, self.survey))
 
     @property
     def unverified(self) -> tuple[Member, ...]:
@@ -268,12 +270,15 @@ class Outage:
 
     @property
     def emptied(self) -> list[HostFacts]:
-        """The hosts of voters that could vote without their data. A stopped etcd does not start on damaged data."""
-        return [
-            voter.facts
-            for voter in self.having(MemberState.NO_USABLE_DATA, MemberState.DAMAGED, MemberState.REPLACED)
-            if voter.facts is not None and (voter.state is MemberState.NO_USABLE_DATA or voter.facts.unit.is_running)
-        ]
+        """The hosts of voters that could vote without their data."""
+        emptied = []
+        for voter in self.having(MemberState.NO_USABLE_DATA, MemberState.DAMAGED, MemberState.REPLACED):
+            if voter.facts is None:
+                continue
+            # etcd does not start on damaged data, so such a member can vote only if it is still running.
+            if voter.state is MemberState.NO_USABLE_DATA or voter.facts.unit.is_running:
+                emptied.append(voter.facts)
+        return emptied
 
 
 def may_join(inventory: Inventory, name: str) -> bool:
@@ -293,13 +298,24 @@ def classify(
     kept = [facts for facts in reached_hosts(survey) if facts.name not in apart]
     removed_by = find_stale_members(kept)
     current = [facts for facts in kept if facts.name not in removed_by]
-    unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
-    ranked = [c for c in candidates(current, keep_tail=inventory.etcd.keep_tail) if c.name not in unwritten]
-    disagreement, rejected = None, {}
+
+    # An etcd that starts on an emptied host creates valid data without any write. That must never be the survivor.
+    unwritten = {facts.name for facts in current if facts.data is not None and facts.data.unwritten}
+    readable = candidates(current, keep_tail=inventory.etcd.keep_tail)
+    ranked = [candidate for candidate in readable if candidate.name not in unwritten]
+
+    # A healthy member is rejected only by a run that has the steps to replace it.
+    disagreement = None
+    rejected = {}
     if REPLACE in means.repairs:
+        for facts in current:
+            if inventory.host(facts.name).replace and facts.api.is_healthy:
+                rejected[facts.name] = REQUESTED
         disagreement = find_disagreement(inventory, current)
-        rejected = {f.name: REQUESTED for f in current if inventory.host(f.name).replace and f.api.is_healthy}
-        rejected.update(disagreement.rejected if disagreement else {})
+        if disagreement:
+            rejected.update(disagreement.rejected)
+
+    # A member that cannot start may have writes that the sound ones lack. It is replaced once their loss is accepted.
     sound = find_sound(inventory, survey, ranked)
     excess = find_excess(current, find_kept(inventory, current, sound), means.compare)
     undecided = find_undecided(excess, inventory, find_begun_replacements(inventory, survey))
@@ -313,7 +329,7 @@ def classify(
         assessments=assessed,
         removed_by=removed_by,
         lost_survivors=_find_lost_survivors(inventory, survey, kept, current, apart),
-        candidates=tuple(replace(c, fault=assessed[c.name].reason) for c in ranked),
+        candidates=tuple(replace(candidate, fault=assessed[candidate.name].reason) for candidate in ranked),
         join_rollback=unfinished_join_rollback(current),
         disagreement=disagreement,
         means=means,
@@ -331,13 +347,16 @@ def _find_lost_survivors(
 ) -> dict[str, LostSurvivor]:
     """Return the survivors of earlier recoveries whose writes are gone, unless that loss has been dealt with."""
     restored = find_restored_cluster(kept)
-    since = restored.marker.recovery if restored else ""  # A restore has discarded the writes of any earlier survivor.
     reasons = {name: assessment.reason for name, assessment in apart.items()}
     lost_survivors = {}
     for name, lost in find_lost_survivors(inventory, survey, current, reasons).items():
-        was_compared = reasons.get(name) == OTHER_HISTORY
-        if lost.recovery >= since and not (was_compared and inventory.consent.allows(LossKind.EARLIER_SURVIVOR)):
-            lost_survivors[name] = lost
+        # A later restore has discarded those writes already. The IDs of recoveries sort by time.
+        if restored and lost.recovery < restored.marker.recovery:
+            continue
+        # Its data was compared as another history, and the operator has accepted that loss.
+        if reasons.get(name) == OTHER_HISTORY and inventory.consent.allows(LossKind.EARLIER_SURVIVOR):
+            continue
+        lost_survivors[name] = lost
     return lost_survivors
 
 
@@ -349,6 +368,7 @@ def classify_quorum(hosts: Hosts) -> Quorum:
     anchor = _find_recovery_survivor(healthy) or leader
     member_lists = {facts.name: facts.api.members for facts in healthy if facts.api.members is not None}
     listed = member_lists[anchor.name]
+    # An empty store is at revision 1. Without a status, nothing shows that it is empty.
     is_written = anchor.api.status is None or anchor.api.status.revision > 1
     return Quorum(
         hosts=hosts,
@@ -395,7 +415,8 @@ def _find_out_of_space(hosts: Hosts, healthy: list[HostFacts], anchor: HostFacts
 
 def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_written: bool) -> ClassifiedMember:
     """Classify one member of a cluster that has quorum. The first rule that applies wins."""
-    _, host, facts = _locate(member, hosts, hosts.survey)
+    host = hosts.host_of(member)
+    facts = _facts_if_reached(host, hosts.survey)
     if _is_abandoned(member, host, facts, hosts.survey):
         return ClassifiedMember(member, "", None, MemberState.NEVER_STARTED)
     if facts is None:
@@ -406,7 +427,8 @@ def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_wri
     elif facts in hosts.healthy:
         state = MemberState.HEALTHY
     elif not member.client_urls and host not in hosts.having(Standing.APART):
-        # A member publishes its client URLs when it first starts, so this one was only added.
+        # A member publishes its client URLs when it first starts, so this one was only added. A host with another
+        # history cannot simply start it, because etcd would continue with that history.
         state = MemberState.JOINING
     else:
         state = _classify_by_data(member, facts, hosts, listed, is_written=is_written)
@@ -435,10 +457,11 @@ def _classify_by_data(
 
 def _is_awaiting_recovery(facts: HostFacts, hosts: Hosts) -> bool:
     """Return whether an unfinished recovery explains why a member is down, rather than a fault of its own."""
+    # A repair writes markers too. Its resumed run must start or refuse this member, as the first run did.
     if _is_repair_unfinished(hosts) and _has_own_fault(facts, hosts):
         return False
     if facts.hung_process:
-        return False
+        return False  # No recovery explains a process that hangs. It has to be restarted.
     return _has_marker(hosts) or facts.unit.fenced
 
 
@@ -452,42 +475,60 @@ def _has_own_fault(facts: HostFacts, hosts: Hosts) -> bool:
 
 def classify_outage(hosts: Hosts) -> Outage:
     """Classify the voters that the newest WAL lists. There must be at least one candidate."""
-    ranked = hosts.candidates
-    newest = max([c for c in ranked if not c.half_forced] or ranked, key=lambda c: (c.last, not c.fault))
-    survey, stale_copies = (hosts.survey, []) if newest.refusal else drop_stale_copies(hosts.survey, newest)
+    newest = _find_newest(hosts.candidates)
+    survey = hosts.survey
+    stale_copies: list[str] = []
+    # If the newest WAL cannot be forced, the survivor's may end earlier, and lack what a nearby copy has.
+    if not newest.refusal:
+        survey, stale_copies = drop_stale_copies(survey, newest)
+
     voters = voters_of(newest.members)
-    by_id = {c.node_id: c for c in ranked}
+    by_id = {candidate.node_id: candidate for candidate in hosts.candidates}
     with_data = [by_id[member.id] for member in voters if member.id in by_id and not by_id[member.id].fault]
-    intact = frozenset(c.name for c in with_data if not c.half_forced)
-    half_forced = frozenset(c.name for c in with_data if c.half_forced)
+    intact = frozenset(candidate.name for candidate in with_data if not candidate.half_forced)
+    half_forced = frozenset(candidate.name for candidate in with_data if candidate.half_forced)
     data = next(facts.data for facts in hosts.current if facts.name == newest.name and facts.data is not None)
     unstarted = unstarted_on_disk(data, hosts.kept)
 
-    def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
-        if not host and member in unstarted and not accepts_connections(member, survey):
-            return MemberState.NEVER_STARTED
-        if facts is None:
-            return _unreached_state(member, host, hosts)
-        if host in hosts.replaced:
-            return MemberState.REPLACED
-        if host in half_forced:
-            return MemberState.HALF_FORCED
-        if host in intact:
-            return MemberState.INTACT
-        return MemberState.DAMAGED if hosts.has_damaged_data(facts) else MemberState.NO_USABLE_DATA
+    classified = []
+    for member in voters:
+        host = hosts.host_of(member)
+        facts = _facts_if_reached(host, survey)
+        # A member that has a host, or at whose URL something responds, may have started after the WALs end.
+        if member in unstarted and not host and not accepts_connections(member, survey):
+            state = MemberState.NEVER_STARTED
+        elif facts is None:
+            state = _unreached_state(member, host, hosts)
+        elif host in hosts.replaced:
+            state = MemberState.REPLACED
+        elif host in half_forced:
+            state = MemberState.HALF_FORCED
+        elif host in intact:
+            state = MemberState.INTACT
+        elif hosts.has_damaged_data(facts):
+            state = MemberState.DAMAGED
+        else:
+            state = MemberState.NO_USABLE_DATA
+        classified.append(ClassifiedMember(member, host, facts, state))
 
-    located = [_locate(member, hosts, survey) for member in voters]
     return Outage(
         hosts=hosts,
         survey=survey,
         stale_copies=tuple(stale_copies),
         newest=newest,
-        voters=tuple(ClassifiedMember(*found, state_of(*found)) for found in located),
+        voters=tuple(classified),
         intact=intact,
         half_forced=half_forced,
         unstarted=unstarted,
-        has_every_commit=is_in_every_quorum({c.node_id for c in with_data}, data),
+        has_every_commit=is_in_every_quorum({candidate.node_id for candidate in with_data}, data),
     )
+
+
+def _find_newest(ranked: Collection[Candidate]) -> Candidate:
+    """Return the candidate whose member list counts. Among equal WALs, one without a fault is preferred."""
+    # An interrupted forced start has appended removals that no quorum agreed to. Its list would hide the other voters.
+    unforced = [candidate for candidate in ranked if not candidate.half_forced]
+    return max(unforced or ranked, key=lambda candidate: (candidate.last, not candidate.fault))
 
 
 def _is_host_for(member: Member, host: str, facts: HostFacts | None) -> bool:
@@ -497,10 +538,9 @@ def _is_host_for(member: Member, host: str, facts: HostFacts | None) -> bool:
     return own_id(facts) == member.id or set(facts.conf.peer_urls) == set(member.peer_urls)
 
 
-def _locate(member: Member, hosts: Hosts, survey: Survey) -> tuple[Member, str, HostFacts | None]:
-    host = hosts.host_of(member)
+def _facts_if_reached(host: str, survey: Survey) -> HostFacts | None:
     facts = survey.get(host)
-    return member, host, facts if isinstance(facts, HostFacts) else None
+    return facts if isinstance(facts, HostFacts) else None
 
 
 def _unreached_state(member: Member, host: str, hosts: Hosts) -> MemberState:

@@ -67,9 +67,10 @@ class RestartPlan:
 def plan_restart(outage: Outage, proof: tuple[str, ...]) -> HostDiagnosis | None:
     """Return how to restart the cluster; None if this run has no start left that could help. See `check_forceable`."""
     hosts = outage.hosts
-    # An emptied voter that has rejoined was not fenced first, as the invariant requires. A confirmed force is resumed.
-    if hosts.rejoined or _is_force_confirmed(outage):
-        return None
+    if hosts.rejoined:
+        return None  # An emptied voter that has rejoined was not fenced first, as the invariant requires.
+    if _is_force_confirmed(outage):
+        return None  # That recovery has stopped these members itself, and is resumed.
 
     # These voters keep their data. One that has moved counts for the quorum only if its peers can still find it.
     kept = _find_startable(outage)
@@ -77,7 +78,11 @@ def plan_restart(outage: Outage, proof: tuple[str, ...]) -> HostDiagnosis | None
     members = keeping & without_moved(outage).intact
     ordered = in_start_order(facts for facts in hosts.current if facts.name in members)
     stopped = list(filter(is_to_start, ordered))
-    if not stopped or len(members) < outage.quorum or _is_overruled_by_survivor(outage, ordered):
+    if not stopped:
+        return None  # They are running already, or this run lacks the steps to start them.
+    if len(members) < outage.quorum:
+        return None  # They could not elect a leader.
+    if _is_overruled_by_survivor(outage, ordered):
         return None
 
     ahead = _find_later_commits(hosts, keeping)
@@ -93,8 +98,10 @@ def plan_restart(outage: Outage, proof: tuple[str, ...]) -> HostDiagnosis | None
     problems += _check_members(outage, ordered, stopped)
     problems += _check_unreachable_voters(outage, diagnosis)
     problems += [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
+    if not problems:
+        return diagnosis
     # Once the operator has removed an obstacle, etcd may start by itself.
-    return diagnosis.refused([*emptied_voter_not_stopped(outage), *problems]) if problems else diagnosis
+    return diagnosis.refused([*emptied_voter_not_stopped(outage), *problems])
 
 
 def _describe_majority(members: Collection[object]) -> str:
@@ -134,6 +141,7 @@ def _assign_roles(
     inventory = hosts.inventory
     names = {facts.name for facts in members}
     others = {facts.name for facts in hosts.reached} - keeping
+    # Learners and moved members keep their data, but can return only once the others have a quorum.
     joiners = {name for name in others if may_join(inventory, name)} | (keeping - names)
     return HostDiagnosis(
         Verdict.RESTARTABLE,
@@ -191,7 +199,9 @@ def _describe_loss(ahead: Mapping[str, str], members: list[HostFacts], quorum: i
 def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
     """Ask that voters without data be kept stopped. This accompanies other refusals, and never refuses by itself."""
     discarded = outage.hosts.discarded
-    return emptied_voter_problems(f for f in outage.emptied if f.name in discarded or lacks_usable_data(f))
+    return emptied_voter_problems(
+        facts for facts in outage.emptied if facts.name in discarded or lacks_usable_data(facts)
+    )
 
 
 def check_forceable(outage: Outage) -> list[Problem]:
@@ -202,22 +212,34 @@ def check_forceable(outage: Outage) -> list[Problem]:
     hosts = outage.hosts
     startable = list(_find_startable(outage).values())
     intact = [facts for facts in hosts.current if facts.name in outage.intact]
+    # A blocked network, a hanging disk or a member that is still loading stops even a force that was confirmed.
     causes = check_running(intact, hosts.not_stale)
     if _is_force_confirmed(outage):
         return causes
-    summary = lines(_describe_majority(intact), *(f"{f.name}: {describe_failure(f)}" for f in intact))
+
+    summary = lines(_describe_majority(intact), *(f"{facts.name}: {describe_failure(facts)}" for facts in intact))
     can_form_quorum = _can_form_quorum(outage)
-    if hosts.rejoined or (can_form_quorum and any(is_stopped(f) and not f.may_start for f in startable)):
-        causes += [problem for facts in startable for problem in check_startable(facts)]
+    # In these two cases a start may well be enough. That this run cannot make it is no reason for a force.
+    lacks_start_steps = any(is_stopped(facts) and not facts.may_start for facts in startable)
+    if hosts.rejoined or (can_form_quorum and lacks_start_steps):
+        for facts in startable:
+            causes += check_startable(facts)
         return [*causes, Problem("members-stopped", "", summary, f"Do not force a new cluster. {_NOT_IN_THIS_RUN}")]
-    causes += [problem for facts in startable if not is_stopped(facts) for problem in down_reasons(facts)]
+
+    # A wrong setting or certificate would break the new cluster too, so `--survivor` does not overrule it.
+    for facts in startable:
+        if not is_stopped(facts):
+            causes += down_reasons(facts)
     if hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY):
         return causes
-    if causes := _add_own_causes(causes, intact, hosts):
+
+    # Without `--survivor` the force is always refused. What follows only chooses the most useful explanation.
+    causes = _add_own_causes(causes, intact, hosts)
+    if causes:
         return causes
     if not can_form_quorum:
         return [_cannot_continue_problem(outage, [facts for facts in intact if facts not in startable])]
-    if any(map(is_to_start, startable)):
+    if any(map(is_to_start, startable)):  # Only the survivor in the inventory has kept `plan_restart` from starting it.
         summary = lines(summary, f"{selection(hosts.inventory)} as the survivor, but it is not one of them.")
         return [Problem("members-stopped", "", summary, "Remove `survivor` from the inventory to have them started.")]
     return _describe_unknown_cause(startable, hosts)
@@ -230,6 +252,7 @@ def find_chosen_force(outage: Outage) -> ChosenForce | None:
         return None
     startable = list(_find_startable(outage).values())
     causes = _add_own_causes([], startable, hosts)
+    # A member that is simply stopped explains the outage, so the cause is not unknown then.
     if not causes and not any(map(is_to_start, startable)):
         causes = _describe_unknown_cause(startable, hosts)
     verdict = Verdict.DEGRADED if any(map(is_in_quorum, startable)) else Verdict.RESTARTABLE
@@ -249,28 +272,33 @@ def _add_own_causes(causes: list[Problem], members: list[HostFacts], hosts: Host
     for facts in members:
         if facts.name not in explained:
             shown += check_process(facts, may_restart=can_restart(facts, hosts))
-    return [*exits.values(), *(problem for problem in (*shown, *causes) if problem.host not in exits)]
+    remaining = [problem for problem in (*shown, *causes) if problem.host not in exits]
+    return [*exits.values(), *remaining]
 
 
 def _describe_unknown_cause(members: list[HostFacts], hosts: Hosts) -> list[Problem]:
+    # A restart is not advised for a member that has already failed with its present settings.
     may_restart = all(can_restart(facts, hosts) and not has_failed(facts) for facts in members)
     return [unknown_cause_problem(members, has_quorum=bool(hosts.healthy), may_restart=may_restart)]
 
 
 def can_restart(member: HostFacts, hosts: Hosts) -> bool:
-    """Return whether the other hosts allow the advice to restart a member.
+    """Return whether the other hosts allow the advice to restart a member."""
+    if hosts.discarded or hosts.stale:
+        return False  # Another history or the old cluster could win the election that follows.
+    emptied = hosts.having(Standing.EMPTY)
+    if any(facts.name in emptied and not facts.fenced for facts in hosts.current):
+        return False  # An emptied voter could elect a member that lacks committed writes.
 
-    Another history or an emptied voter could win the election that follows, and a working quorum may need this member.
-    """
-    emptied = [facts for facts in hosts.current if facts.name in hosts.having(Standing.EMPTY) and not facts.fenced]
-    if hosts.discarded or hosts.stale or emptied:
-        return False
-    others = [facts for facts in hosts.current if facts.name != member.name]
-    working = [facts for facts in others if facts.api.is_healthy or is_in_quorum(facts)]
     voters = len(voters_of(member.data.members)) if member.data else 0
     voters = voters or len(hosts.survey)  # A database that is being written to has no readable member list.
-    if voters == 1 or not (working or is_in_quorum(member)):
-        return True
+    if voters == 1:
+        return True  # No other member depends on it.
+    others = [facts for facts in hosts.current if facts.name != member.name]
+    working = [facts for facts in others if facts.api.is_healthy or is_in_quorum(facts)]
+    if not working and not is_in_quorum(member):
+        return True  # There is no quorum to lose.
+    # A member that does not serve may still vote, so the quorum has to hold without it.
     return len(working) >= quorum_of(voters)
 
 
@@ -290,11 +318,18 @@ def _cannot_continue_problem(outage: Outage, unfit: list[HostFacts]) -> Problem:
 
 
 def forceable_hosts(outage: Outage) -> frozenset[str]:
-    """Return the hosts that may be the survivor. One on which etcd exits is no alternative to that of `--survivor`."""
-    is_chosen = outage.hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY)
-    others = (facts for facts in outage.hosts.current if facts.name != outage.hosts.inventory.etcd.survivor)
-    exiting = {facts.name for facts in others if has_crashed_again(facts) or (is_chosen and is_exiting(facts))}
-    return (outage.intact | outage.half_forced) - exiting
+    """Return the hosts that may be the survivor."""
+    inventory = outage.hosts.inventory
+    is_chosen = inventory.consent.allows(LossKind.INTACT_MAJORITY)
+    unfit = set()
+    for facts in outage.hosts.current:
+        if facts.name == inventory.etcd.survivor:
+            continue  # The operator's choice stands here. `check_survivor_starts` judges it.
+        if has_crashed_again(facts):  # A start has confirmed that its data is at fault.
+            unfit.add(facts.name)
+        if is_chosen and is_exiting(facts):  # It is no alternative to the host that `--survivor` names.
+            unfit.add(facts.name)
+    return (outage.intact | outage.half_forced) - unfit
 
 
 def check_survivor_starts(name: str, hosts: Hosts) -> list[Problem]:
@@ -307,35 +342,43 @@ def check_survivor_starts(name: str, hosts: Hosts) -> list[Problem]:
 
 def _check_starts_help(outage: Outage, members: list[HostFacts]) -> list[Problem]:
     """Return the members that would fail again, unless the others can end the outage without them."""
+    # A member that has exited while it waited for a quorum gets another chance if this run starts one of its peers.
     starts_others = any(is_to_start(facts) and not is_start_futile(facts) for facts in members)
     futile = [facts for facts in members if is_start_futile(facts, may_lack_quorum=starts_others)]
-    is_hopeless = len(members) - len(futile) < outage.quorum
-    return [exit_problem(facts) for facts in futile if is_hopeless]
+    if len(members) - len(futile) >= outage.quorum:
+        return []
+    return [exit_problem(facts) for facts in futile]
 
 
 def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
     """Return why a member that has its data is not started next to a quorum."""
     if is_to_start(facts):
-        return [exit_problem(facts)] if is_start_futile(facts) else check_startable(facts)
-    summary = f"etcd does not respond, but it still has its data. {describe_failure(facts)}"
-    if is_stopped(facts):
+        if is_start_futile(facts):
+            return [exit_problem(facts)]
+        return check_startable(facts)
+    if is_stopped(facts):  # This run lacks the steps to start it.
+        summary = f"etcd does not respond, but it still has its data. {describe_failure(facts)}"
         return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
-    causes = [*down_reasons(facts), *check_running([facts], hosts.not_stale)]
-    if is_exiting(facts):
+    if is_exiting(facts):  # In a crash loop, whatever else the probes have found is only a symptom.
         return [exit_problem(facts)]
+    causes = [*down_reasons(facts), *check_running([facts], hosts.not_stale)]
     return _add_own_causes(causes, [facts], hosts) or _describe_unknown_cause([facts], hosts)
 
 
 def stopped_members(quorum: Quorum) -> tuple[str, ...]:
-    intact = (one.facts for one in quorum.having(MemberState.INTACT) if one.facts)
+    intact = (member.facts for member in quorum.having(MemberState.INTACT) if member.facts)
     return tuple(facts.name for facts in in_start_order(filter(is_to_start, intact)))
 
 
 def can_leave_unreachable(quorum: Quorum) -> bool:
     """Return whether the run only starts members, so that it needs no decision about those whose hosts are down."""
-    starts = stopped_members(quorum) or any(map(recorded_start, quorum.hosts.reached))
-    changes_list = quorum.to_remove or quorum.joiners
-    return bool(starts) and not changes_list and _are_down(quorum.having(MemberState.UNKNOWN), quorum.hosts.survey)
+    # A resumed run may have started them already, and must reach the same decision as the first run.
+    starts_members = stopped_members(quorum) or any(map(recorded_start, quorum.hosts.reached))
+    if not starts_members:
+        return False
+    if quorum.to_remove or quorum.joiners:
+        return False  # The member list must not change while a member is in doubt.
+    return _are_down(quorum.having(MemberState.UNKNOWN), quorum.hosts.survey)
 
 
 def _describe_copies(members: list[HostFacts], quorum: int) -> str:
@@ -350,12 +393,20 @@ def _describe_copies(members: list[HostFacts], quorum: int) -> str:
 
 
 def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
-    data = {facts.name: facts.data for facts in hosts.current if facts.data and not facts.data.unwritten}
-    end = max(max(one.last_committed, one.last[1] if one.last else 0) for name, one in data.items() if name in keeping)
+    """Return the hosts that have committed entries which the hosts in `keeping` lack, each with a description."""
+    # The entries of an etcd that has started on an emptied host contain no write.
+    written = {facts.name: facts.data for facts in hosts.current if facts.data and not facts.data.unwritten}
+    # Uncommitted entries count for the members that stay, because the new leader commits them.
+    kept_indexes = []
+    for name, data in written.items():
+        if name in keeping:
+            _, last_index = data.last or (0, 0)
+            kept_indexes += [last_index, data.last_committed]
+    end = max(kept_indexes)
     return {
-        name: f"It has committed Raft index {one.last_committed}, but the members that stay end at index {end}."
-        for name, one in data.items()
-        if one.last_committed > end
+        name: f"It has committed Raft index {data.last_committed}, but the members that stay end at index {end}."
+        for name, data in written.items()
+        if data.last_committed > end
     }
 
 
@@ -377,18 +428,28 @@ def _ahead_problem(name: str, gap: str) -> Problem:
 
 
 def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:
-    return all(one.host and not shows_signs_of_life(one.host, one.member, survey) for one in unknown)
+    for voter in unknown:
+        if not voter.host:
+            return False  # Nothing is known about a host that the inventory does not list.
+        if shows_signs_of_life(voter.host, voter.member, survey):
+            return False  # It may take part in an election, with data that was not read.
+    return True
 
 
 def _has_named_data(hosts: Hosts, members: set[str]) -> bool:
     """Return whether these members include the named survivor, or have all the data of one that `--survivor` names."""
+    named = hosts.inventory.etcd.survivor
+    if not named or named in members:
+        return True
     extents = {candidate.name: candidate.extent for candidate in hosts.candidates}
     chosen = hosts.inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
-    is_continued = chosen in extents and any(extents[name] >= extents[chosen] for name in members)
-    return is_continued or hosts.inventory.etcd.survivor in (None, "", *members)
+    if chosen not in extents:
+        return False  # Only the inventory names it, or it has no data to compare.
+    return any(extents[name] >= extents[chosen] for name in members)
 
 
 def _find_startable(outage: Outage) -> dict[int, HostFacts]:
+    """Return the hosts of the voters that can continue with their data, by member ID."""
     listed = MemberList(0, tuple(outage.newest.members))
     return {
         voter.member.id: voter.facts
@@ -399,33 +460,43 @@ def _find_startable(outage: Outage) -> dict[int, HostFacts]:
 
 def _find_learners(hosts: Hosts, listed: MemberList) -> dict[int, str]:
     """Return the hosts of the learners that keep their data. They count for no quorum, and are promoted as joiners."""
-    sound = {one.name for one in hosts.candidates if not one.fault and may_join(hosts.inventory, one.name)}
-    return {
-        member.id: facts.name
-        for member in listed.members
-        for facts in hosts.current
-        if member.is_learner and facts.name in sound and _can_continue(facts, member, listed, hosts)
-    }
+    sound = {candidate.name for candidate in hosts.candidates if not candidate.fault}
+    joinable = [facts for facts in hosts.current if facts.name in sound and may_join(hosts.inventory, facts.name)]
+    learners = {}
+    for member in listed.members:
+        for facts in joinable:
+            if member.is_learner and _can_continue(facts, member, listed, hosts):
+                learners[member.id] = facts.name
+    return learners
 
 
 def _can_continue(facts: HostFacts, member: Member, listed: MemberList, hosts: Hosts) -> bool:
-    return (
-        expected_host(member, hosts.inventory) in ("", facts.name)
-        and can_follow(facts, member, listed, written=True)
-        and not has_crashed_again(facts)
-    )
+    if expected_host(member, hosts.inventory) not in ("", facts.name):
+        return False  # Its peers would look for this member on another host.
+    if has_crashed_again(facts):
+        return False  # The data looks intact, but a start has shown that its peers contradict it.
+    return can_follow(facts, member, listed, written=True)
 
 
 def _is_force_confirmed(outage: Outage) -> bool:
     """Return whether a recovery has begun to force the named survivor, in the knowledge that these voters have data."""
     named = outage.hosts.inventory.etcd.survivor
-    markers = [(voter.member.id, voter.facts.marker) for voter in outage.having(MemberState.INTACT) if voter.facts]
-    return bool(named) and all(
-        m
-        and m.forces
-        and (m.survivor == named or named not in outage.intact)
-        and own in m.member_ids
-        and m.found
-        and m.found.written
-        for own, m in markers
-    )
+    if not named:
+        return False  # A majority is forced only as long as the operator asks for it.
+    for voter in outage.having(MemberState.INTACT):
+        if voter.facts is None:
+            continue
+        marker = voter.facts.marker
+        if marker is None:
+            return False  # No recovery has begun, or this host was unreachable when the operator confirmed it.
+        if not marker.forces:
+            return False  # The operator has confirmed only a repair.
+        # The operator now names another intact member, and has not confirmed that. A named host that is not intact
+        # may differ from the marker, because a member with all its data can be forced in its place.
+        if named in outage.intact and marker.survivor != named:
+            return False
+        if voter.member.id not in marker.member_ids:
+            return False  # That recovery did not know this voter.
+        if marker.found is None or not marker.found.written:
+            return False  # Its data may have been put back since, and make the force unnecessary.
+    return True

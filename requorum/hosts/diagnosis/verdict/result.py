@@ -51,7 +51,7 @@ class HostDiagnosis(Diagnosis):
         return self.plan(RestorePlan).snapshot
 
     def having(self, standing: Standing) -> tuple[Assessment, ...]:
-        return tuple(one for one in self.assessments if one.standing is standing)
+        return tuple(assessment for assessment in self.assessments if assessment.standing is standing)
 
     @property
     def replaced(self) -> tuple[Assessment, ...]:
@@ -61,22 +61,22 @@ class HostDiagnosis(Diagnosis):
     @property
     def other_cluster(self) -> tuple[str, ...]:
         """The hosts that still have a history which is not kept."""
-        return tuple(one.host for one in self.having(Standing.APART))
+        return tuple(assessment.host for assessment in self.having(Standing.APART))
 
     @property
     def discarded(self) -> tuple[str, ...]:
         """Those of `other_cluster` whose data comes from this cluster, so that any client may have used it."""
-        return tuple(one.host for one in self.assessments if one.reason == OTHER_HISTORY)
+        return tuple(assessment.host for assessment in self.assessments if assessment.reason == OTHER_HISTORY)
 
     @property
     def stopped_after_abort(self) -> tuple[str, ...]:
         """Those of `other_cluster` that an abort must not start."""
-        return tuple(one.host for one in self.assessments if one.is_unsafe_to_start)
+        return tuple(assessment.host for assessment in self.assessments if assessment.is_unsafe_to_start)
 
     @property
     def rejoined(self) -> tuple[str, ...]:
         """The hosts that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
-        return tuple(one.host for one in self.having(Standing.REJOINED))
+        return tuple(assessment.host for assessment in self.having(Standing.REJOINED))
 
 
 def roles_alone(hosts: Surveyed, verdict: Verdict, survivor: str, loss: Loss, proof: tuple[str, ...]) -> HostDiagnosis:
@@ -98,8 +98,10 @@ def roles_alone(hosts: Surveyed, verdict: Verdict, survivor: str, loss: Loss, pr
 
 
 def unproven(proof: tuple[str, ...], problems: Sequence[Problem]) -> HostDiagnosis:
+    """Return a refusal that gives no host a role, because the state of the cluster is not established."""
     return HostDiagnosis(Verdict.UNPROVEN, proof, may_continue=False).refused(problems)
 
 
 def in_order(inventory: Inventory, names: Collection[str]) -> tuple[str, ...]:
+    """Return these hosts in the order of the inventory."""
     return tuple(host.name for host in inventory.etcd.hosts if host.name in names)

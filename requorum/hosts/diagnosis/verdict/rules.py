@@ -26,7 +26,7 @@ from requorum.hosts.diagnosis.assessment.hosts import Standing
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
-from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data
+from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data, other_recoveries
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.lineage import fenced_without_marker, find_stale_members
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm, nospace_remedy
@@ -61,11 +61,18 @@ Rule = Callable[[Subject], list[Problem]]
 
 
 def first_objection(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Problem]:
-    return next((problems for rule in rules if (problems := rule(subject))), [])
+    for rule in rules:
+        problems = rule(subject)
+        if problems:
+            return problems
+    return []
 
 
 def all_objections(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Problem]:
-    return [problem for rule in rules for problem in rule(subject)]
+    problems = []
+    for rule in rules:
+        problems += rule(subject)
+    return problems
 
 
 # Rules for every cluster
@@ -90,20 +97,26 @@ def unsupported_host(hosts: Surveyed) -> list[Problem]:
 
 def data_only_in_open_files(hosts: Surveyed) -> list[Problem]:
     """Refuse if data exists only in files that a running etcd has open, or has yet to be put back."""
-    v2_loss = [] if hosts.inventory.consent.allows(LossKind.OPEN_FILES) else deleted_data.find_v2_loss(hosts.reached)
-    return (
-        v2_loss
-        or deleted_data.find_deleted_data(hosts.survey)
-        or misplaced_data.find_pending_copy(hosts.inventory, hosts.survey)
-    )
+    # This comes first, because putting the open files back ends the process that has the v2 keys.
+    if not hosts.inventory.consent.allows(LossKind.OPEN_FILES):
+        v2_loss = deleted_data.find_v2_loss(hosts.reached)
+        if v2_loss:
+            return v2_loss
+    deleted = deleted_data.find_deleted_data(hosts.survey)
+    return deleted or misplaced_data.find_pending_copy(hosts.inventory, hosts.survey)
 
 
 def check_stoppable(hosts: Surveyed, down: Sequence[str], fenced: Sequence[str]) -> list[Problem]:
     """Refuse a plan that fences a process before its deleted files are saved, or that involves one which is stuck in I/O."""
-    unsaved = deleted_data.processes_to_save(hosts.reached, accepts_loss=True).keys() & set(fenced)
-    problems = [one for f in hosts.reached if f.name in unsaved for one in deleted_data.check_data_directory(f)]
-    involved = [facts for facts in hosts.reached if facts.name in (*down, *fenced)]
-    return problems + [one for one in check_running(involved, ()) if one.code == "disk-not-responding"]
+    unsaved = deleted_data.processes_to_save(hosts.reached, accepts_loss=True)
+    problems = []
+    for facts in hosts.reached:
+        if facts.name in unsaved and facts.name in fenced:
+            problems += deleted_data.check_data_directory(facts)
+    # No signal ends a process that is stuck in I/O, so the run would fail halfway.
+    involved = [facts for facts in hosts.reached if facts.name in down or facts.name in fenced]
+    problems += [problem for problem in check_running(involved, ()) if problem.code == "disk-not-responding"]
+    return problems
 
 
 def client_url_shared(hosts: Surveyed) -> list[Problem]:
@@ -111,9 +124,14 @@ def client_url_shared(hosts: Surveyed) -> list[Problem]:
     by_url: dict[str, list[HostFacts]] = {}
     stale = find_stale_members(hosts.reached)
     for facts in hosts.reached:
-        for url in facts.conf.client_urls[:1]:
-            if facts.name not in stale and urls.host_of(url) not in urls.THIS_MACHINE:
-                by_url.setdefault(url, []).append(facts)
+        if facts.name in stale:
+            continue  # Its member was removed, so its responses count for no verdict.
+        if not facts.conf.client_urls:
+            continue
+        url = facts.conf.client_urls[0]
+        # Each host queries its own member, so a URL such as localhost leads to a different one on each.
+        if urls.host_of(url) not in urls.THIS_MACHINE:
+            by_url.setdefault(url, []).append(facts)
     return [
         Problem(
             "shared-client-url",
@@ -156,8 +174,12 @@ def damaged_member_ahead(hosts: Hosts) -> list[Problem]:
     """Refuse to continue without the readable writes of a member that cannot start, until the operator has chosen."""
     if not hosts.undecided_excess:
         return []
-    emptied = [facts for facts in hosts.current if not hosts.healthy and facts.name in hosts.having(Standing.EMPTY)]
-    voters = [facts for facts in emptied if not facts.db_only_revision]
+    # While the operator decides, an emptied voter could give a lagging member a quorum, unless there is one already.
+    voters = []
+    if not hosts.healthy:
+        emptied = hosts.having(Standing.EMPTY)
+        # A database without a WAL may have the very writes in question, so its host is not said to have no data.
+        voters = [facts for facts in hosts.current if facts.name in emptied and not facts.db_only_revision]
     return [*emptied_voter_problems(voters), ask_about_excess(hosts.undecided_excess, hosts.inventory)]
 
 
@@ -171,16 +193,18 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
     problem = Problem("empty-control-plane", "", summary, remedy, evidence=Evidence.MISSING_DATA)
     problem = problem.offering(REBUILD, "If there is none, restore a snapshot:", restore_command("SNAPSHOT"))
     bare = filter(is_empty_control_plane, hosts.current)
-    found = [replace(problem, host=facts.name) for facts in bare if facts.advisor.implies_control_plane]
-    if not found:
+    problems = [replace(problem, host=facts.name) for facts in bare if facts.advisor.implies_control_plane]
+    if not problems:
         return []
+    # The original data may only have been renamed. Returning to it loses less than a snapshot, so it comes first.
     nearby = left_behind.find_data_left_behind(hosts.current) or _find_misplaced_data(hosts, hosts.not_stale)
-    return [*nearby, *found, *connection_problems(hosts.survey)]
+    return [*nearby, *problems, *connection_problems(hosts.survey)]
 
 
 def fenced_by_unknown_recovery(hosts: Hosts) -> list[Problem]:
     """Refuse if a recovery has fenced members, and the cluster that it made may run on a host that was not read."""
-    return blockers.removed_elsewhere(hosts.inventory, hosts.survey, hosts.kept, fenced_without_marker(hosts.current))
+    fenced = fenced_without_marker(hosts.current)
+    return other_recoveries.removed_elsewhere(hosts.inventory, hosts.survey, hosts.kept, fenced)
 
 
 def earlier_survivor_lost(hosts: Hosts) -> list[Problem]:
@@ -190,19 +214,27 @@ def earlier_survivor_lost(hosts: Hosts) -> list[Problem]:
 
 def member_lists_differ(hosts: Hosts) -> list[Problem]:
     """Refuse if the members of one quorum have different member lists, as they have for a moment during a change."""
-    lists = {f.name: f.api.members for f in hosts.staying if f.api.members is not None}
-    if len({(listed.cluster_id, frozenset(m.id for m in listed.members)) for listed in lists.values()}) <= 1:
+    lists = {facts.name: facts.api.members for facts in hosts.staying if facts.api.members is not None}
+    ids = {}
+    for name, listed in lists.items():
+        ids[name] = frozenset(member.id for member in listed.members)
+    views = {(listed.cluster_id, ids[name]) for name, listed in lists.items()}
+    if len(views) <= 1:
         return []
-    summary = lines(
-        "The healthy members disagree about who is in the cluster.",
-        *(f"{name} reports cluster {one.cluster_id:x}: {member_names(one.members)}." for name, one in lists.items()),
-        *(f"{f.name} is at revision {f.api.status.revision}." for f in hosts.healthy if f.api.status is not None),
-    )
-    ids = {name: {member.id for member in listed.members} for name, listed in lists.items()}
-    kept = ids.get(hosts.inventory.etcd.survivor or "") or max(ids.values(), key=list(ids.values()).count)
+
+    summary = ["The healthy members disagree about who is in the cluster."]
+    for name, listed in lists.items():
+        summary.append(f"{name} reports cluster {listed.cluster_id:x}: {member_names(listed.members)}.")
+    for facts in hosts.healthy:
+        if facts.api.status is not None:
+            summary.append(f"{facts.name} is at revision {facts.api.status.revision}.")
+
+    # The advice keeps the list of the named survivor, or else the one that most members report.
+    reported = list(ids.values())
+    kept = ids.get(hosts.inventory.etcd.survivor or "") or max(reported, key=reported.count)
     others = Decisions(replace=tuple(name for name in ids if ids[name] != kept))
     remedy = f"If somebody is changing the member list, let them finish. Otherwise {rerun_with(others)}."
-    return [Problem("member-lists-differ", "", summary, remedy, others, Evidence.CONFLICTING_DATA)]
+    return [Problem("member-lists-differ", "", lines(*summary), remedy, others, Evidence.CONFLICTING_DATA)]
 
 
 # Rules for a cluster with quorum: is it the right cluster?
@@ -210,12 +242,16 @@ def member_lists_differ(hosts: Hosts) -> list[Problem]:
 
 def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
     """Refuse if the operator expects the data on a host that is not in the running cluster."""
-    inventory, running = quorum.hosts.inventory, Decisions(survivor=quorum.anchor.name)
+    inventory = quorum.hosts.inventory
+    named = inventory.etcd.survivor
+    if not named or named in quorum.member_hosts:
+        return []
     # A host that `--survivor` names has been compared with this cluster, which therefore continues its data.
     chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
     continued = [facts.name for facts in quorum.hosts.kept if facts.name == chosen and has_history(facts)]
-    if inventory.etcd.survivor in (None, "", *quorum.member_hosts, *continued):
+    if named in continued:
         return []
+    running = Decisions(survivor=quorum.anchor.name)
     summary = f"{selection(inventory)}, but that host is not a member of the running cluster."
     remedy = f"If the running cluster is yours, {rerun_with(running)}."
     return [Problem("survivor-not-member", "", summary, remedy, running, Evidence.OPERATOR_REQUEST)]
@@ -223,20 +259,23 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
 
 def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse if an unfinished recovery may have forced a host outside the running cluster."""
-    return blockers.other_recovery(quorum.hosts.inventory, quorum.hosts.survey, quorum.hosts.kept, quorum.member_hosts)
+    hosts = quorum.hosts
+    return other_recoveries.other_recovery(hosts.inventory, hosts.survey, hosts.kept, quorum.member_hosts)
 
 
 def data_left_behind(quorum: Quorum) -> list[Problem]:
     """Refuse to call an empty cluster healthy while its hosts have their earlier data in other directories."""
-    if quorum.is_written or quorum.has_marker:
-        return []
+    if quorum.is_written:
+        return []  # A deliberate restore leaves such data too, so the proof only warns of it.
+    if quorum.has_marker:
+        return []  # A recovery has already chosen the data to keep, and must be able to finish.
     return left_behind.find_data_left_behind(quorum.hosts.healthy)
 
 
 def data_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse to replace an emptied member while a copy on its host has writes that the quorum lacks."""
     if quorum.has_marker:
-        return []
+        return []  # A recovery has already chosen the data to keep, and must be able to finish.
     hosts = quorum.hosts
     without_member = [facts for facts in hosts.reached if facts.name in (*hosts.emptied, *hosts.discarded)]
     return misplaced_data.find_data_ahead_of_quorum(without_member, hosts.inventory, quorum.anchor)
@@ -264,14 +303,14 @@ def nospace_alarm(quorum: Quorum) -> list[Problem]:
 def member_needs_operator(quorum: Quorum) -> list[Problem]:
     """Refuse while a failed member could still come back: it has its data, or its data or host is in doubt."""
     problems = []
-    for one in quorum.having(MemberState.INTACT, MemberState.DAMAGED, MemberState.UNKNOWN):
-        if one.facts is None:
+    for failed in quorum.having(MemberState.INTACT, MemberState.DAMAGED, MemberState.UNKNOWN):
+        if failed.facts is None:
             if not can_leave_unreachable(quorum):
-                problems.append(unreachable_member_problem(one.member, one.host, quorum.hosts.survey))
-        elif one.state is MemberState.DAMAGED:
-            problems.append(_damaged_data_problem(one.facts))
+                problems.append(unreachable_member_problem(failed.member, failed.host, quorum.hosts.survey))
+        elif failed.state is MemberState.DAMAGED:
+            problems.append(_damaged_data_problem(failed.facts))
         else:
-            problems += check_failed_member(one.facts, quorum.hosts)
+            problems += check_failed_member(failed.facts, quorum.hosts)
     return problems
 
 
@@ -284,19 +323,25 @@ def sender_has_lost_its_directory(quorum: Quorum) -> list[Problem]:
 
 def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     """Refuse to replace healthy members that the quorum needs, unless the operator lets it shrink to a survivor."""
-    hosts, staying = quorum.hosts, [facts.name for facts in quorum.hosts.staying]
+    hosts = quorum.hosts
+    staying = [facts.name for facts in hosts.staying]
     leaving = [facts for facts in hosts.healthy if facts.name not in staying]
-    remaining = set(quorum.listed.voters) - {one.member for one in quorum.to_remove}
-    can_shrink = len(staying) >= quorum_of(len(remaining))
-    may_shrink = can_shrink and hosts.inventory.consent.allows(LossKind.SERVING_MAJORITY, naming=staying)
-    if not leaving or len(staying) >= quorum.listed.quorum or may_shrink:
+    if not leaving or len(staying) >= quorum.listed.quorum:
         return []
+    # Each removal lowers the quorum. But a voter that is down stays listed, and the healthy ones must still outnumber it.
+    remaining = set(quorum.listed.voters) - {removed.member for removed in quorum.to_remove}
+    can_shrink = len(staying) >= quorum_of(len(remaining))
+    if can_shrink and hosts.inventory.consent.allows(LossKind.SERVING_MAJORITY, naming=staying):
+        return []
+
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
     is_requested = any(hosts.inventory.host(facts.name).replace for facts in leaving)
     evidence = Evidence.OPERATOR_REQUEST if is_requested else Evidence.CONFLICTING_DATA
-    shrink = Decisions(survivor=staying[0] if can_shrink else "")
-    remedy = f"To let the cluster shrink until the hosts have rejoined, {rerun_with(shrink)}."
-    if not can_shrink:
+    if can_shrink:
+        shrink = Decisions(survivor=staying[0])
+        remedy = f"To let the cluster shrink until the hosts have rejoined, {rerun_with(shrink)}."
+    else:
+        shrink = Decisions()
         remedy = "Rerun without `--replace`, so that any failed member recovers. Then replace one member at a time."
     return [Problem("quorum-depends-on-replaced-member", "", summary, remedy, shrink, evidence)]
 
@@ -306,9 +351,12 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
 
     A member with a slow disk can vote and still miss the survey's deadline. The quorum may depend on it.
     """
-    needed, healthy = quorum.listed.quorum, len(quorum.hosts.healthy)
-    removals = [one.member for one in quorum.to_remove]
-    if healthy + _count_awaited_voters(quorum) >= needed or all(member.is_learner for member in removals):
+    removals = [leaving.member for leaving in quorum.to_remove]
+    if all(member.is_learner for member in removals):
+        return []  # No vote is taken away.
+    needed = quorum.listed.quorum
+    healthy = len(quorum.hosts.healthy)
+    if healthy + _count_awaited_voters(quorum) >= needed:
         return []
     return [
         Problem(
@@ -354,14 +402,18 @@ def database_still_written(hosts: Hosts) -> list[Problem]:
 
 def other_recovery_unfinished(hosts: Hosts) -> list[Problem]:
     """Refuse if an unfinished recovery may have forced a host whose data is not known."""
-    return blockers.other_recovery(hosts.inventory, hosts.survey, hosts.kept)
+    return other_recoveries.other_recovery(hosts.inventory, hosts.survey, hosts.kept)
 
 
 def member_list_unknown(hosts: Hosts) -> list[Problem]:
     """Refuse to force or start members whose data does not show who is a member."""
-    conflicts = {f.name: f.data.membership_conflict for f in hosts.current if f.data and not f.data.error}
-    reasons = [f"The database of {name} {conflict}." for name, conflict in conflicts.items() if conflict]
-    if not reasons or not hosts.candidates:
+    if not hosts.candidates:
+        return []  # There is nothing to force or start, which `no_usable_data` reports.
+    reasons = []
+    for facts in hosts.current:
+        if facts.data and not facts.data.error and facts.data.membership_conflict:
+            reasons.append(f"The database of {facts.name} {facts.data.membership_conflict}.")
+    if not reasons:
         return []
     summary = lines(
         "The member list cannot be determined.",
@@ -374,9 +426,12 @@ def member_list_unknown(hosts: Hosts) -> list[Problem]:
 
 def corrupt_alarm_on_disk(hosts: Hosts) -> list[Problem]:
     """Refuse to continue with data that has the CORRUPT alarm, unless the operator has named it."""
-    newest = [candidate.name for candidate in hosts.candidates if not candidate.refusal][:1]
-    reporting = [facts.name for facts in hosts.current if facts.name in newest and has_alarm(facts, CORRUPT)]
-    return [] if hosts.inventory.consent.allows(LossKind.CORRUPT_ALARM) else _corrupt_alarm(hosts, reporting)
+    if hosts.inventory.consent.allows(LossKind.CORRUPT_ALARM):
+        return []
+    # Only the data that would be kept counts. An older member may have an alarm that has been disarmed since.
+    newest = next((candidate.name for candidate in hosts.candidates if not candidate.refusal), None)
+    reporting = [facts.name for facts in hosts.current if facts.name == newest and has_alarm(facts, CORRUPT)]
+    return _corrupt_alarm(hosts, reporting)
 
 
 def dropped_voter_may_be_running(hosts: Hosts) -> list[Problem]:
@@ -394,12 +449,19 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     """Refuse if there is nothing to recover from."""
     current = hosts.current
     damaged = {facts.name for facts in current if facts.data is not None and facts.data.is_damaged}
-    if any(one.name not in damaged for one in hosts.candidates) or hosts.join_rollback is not None:
+    # Requorum can read the data of every candidate, but etcd itself may have found it damaged.
+    if any(candidate.name not in damaged for candidate in hosts.candidates):
         return []
+    if hosts.join_rollback is not None:
+        return []  # The rollback has its survivor already.
+
     why = {facts.name: as_sentence(describe_unusable_data(facts)) for facts in current}
     why |= {name: hosts.assessments[name].reason for name in hosts.discarded}
-    alike = dict.fromkeys(f"{', '.join(name for name in why if why[name] == text)}: {text}" for text in why.values())
-    summary = lines("No reached host has readable member data.", *alike)
+    hosts_by_reason: dict[str, list[str]] = {}
+    for name, reason in why.items():
+        hosts_by_reason.setdefault(reason, []).append(name)
+    reasons = [f"{', '.join(names)}: {reason}" for reason, names in hosts_by_reason.items()]
+    summary = lines("No reached host has readable member data.", *reasons)
     remedy = lines(
         "Bring up a host that has data, or restore the cluster from a snapshot with `--restore SNAPSHOT`.",
         "SNAPSHOT is a local file, HOST:PATH, or the directory of a backup.",
@@ -425,32 +487,37 @@ def damaged_data(outage: Outage) -> list[Problem]:
 
 def data_in_wrong_place(outage: Outage) -> list[Problem]:
     """Refuse while a host without member data has something nearby that may be newer."""
-    ranked, voter_hosts = outage.hosts.candidates, {voter.host for voter in outage.voters}
+    revision = max(candidate.revision for candidate in outage.hosts.candidates)
+    voter_hosts = {voter.host for voter in outage.voters}
     # A host without a listed voter may have had a member that joined after the newest WAL ends.
     others = [facts for facts in reached_hosts(outage.survey) if facts.name not in voter_hosts]
-    return _find_misplaced_data(outage.hosts, [*outage.emptied, *others], max(c.revision for c in ranked))
+    return _find_misplaced_data(outage.hosts, [*outage.emptied, *others], revision)
 
 
 def voter_may_be_running(outage: Outage) -> list[Problem]:
     """Refuse while a voter is neither inspected nor declared lost."""
-    return [unreachable_member_problem(v.member, v.host, outage.survey) for v in outage.having(MemberState.UNKNOWN)]
+    unknown = outage.having(MemberState.UNKNOWN)
+    return [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
 
 
 def unlisted_host_unreachable(outage: Outage) -> list[Problem]:
     """Refuse while any other host is unreachable and not declared lost. Its member may be newer than every WAL read."""
-    inventory, survey = outage.hosts.inventory, outage.survey
-    covered = {voter.host for voter in outage.voters} | _uncommitted_voters(outage).keys()
+    inventory = outage.hosts.inventory
+    survey = outage.survey
+    voter_hosts = {voter.host for voter in outage.voters} | _uncommitted_voters(outage).keys()
     problems = []
     for name, facts in survey.items():
-        if isinstance(facts, UnreachableHost) and name not in covered and not is_declared_lost(name, inventory, survey):
-            addresses = addresses_of_host(name, inventory, survey)
-            problem = unreachable_host_problem(facts, addresses, survey)
-            if not is_listening(addresses, survey):
-                new_host = (
-                    "If it is a new host that never had a member, take it out of the inventory until it is ready."
-                )
-                problem = replace(problem, remedy=lines(problem.remedy, new_host))
-            problems.append(problem)
+        if name in voter_hosts:
+            continue  # The rules for voters report it.
+        if not isinstance(facts, UnreachableHost) or is_declared_lost(name, inventory, survey):
+            continue
+        addresses = addresses_of_host(name, inventory, survey)
+        problem = unreachable_host_problem(facts, addresses, survey)
+        # A host on which etcd listens is not new, and taking it out would hide a running member.
+        if not is_listening(addresses, survey):
+            new_host = "If it is a new host that never had a member, take it out of the inventory until it is ready."
+            problem = replace(problem, remedy=lines(problem.remedy, new_host))
+        problems.append(problem)
     return problems
 
 
@@ -460,6 +527,7 @@ def uncommitted_voter_may_be_running(outage: Outage) -> list[Problem]:
     The commit index reaches the disk later than the entry. With that voter, other members may have formed a quorum and
     accepted more writes.
     """
+    # These have no host that could be inspected. `unstarted_voter_may_have_started` judges them.
     hostless = {member.id for member in outage.hostless}
     added = [member for member in _uncommitted_voters(outage).values() if member.id not in hostless]
     return [unreachable_member_problem(member, outage.hosts.host_of(member), outage.survey) for member in added]
@@ -469,7 +537,7 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     """Refuse if a voter could have started after the last entry that was read, until the operator accepts that risk."""
     if outage.hosts.inventory.consent.allows(LossKind.UNVERIFIED_VOTER):
         return []
-    best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
+    best = next((candidate for candidate in outage.hosts.candidates if not candidate.refusal), outage.newest)
     accepted = flags_for(LossKind.UNVERIFIED_VOTER, outage.hosts.inventory.etcd.survivor or best.name)
     return [
         Problem(
@@ -502,14 +570,21 @@ def _count_awaited_voters(quorum: Quorum) -> int:
     removed = [voter.facts for voter in quorum.to_remove if voter.facts and not voter.member.is_learner]
     if any(facts in quorum.hosts.kept and _may_be_voting(facts) for facts in removed):
         return 0
-    kept = [one.facts for one in quorum.having(MemberState.INTACT) if one.facts]
+    kept = [voter.facts for voter in quorum.having(MemberState.INTACT) if voter.facts]
     return sum(is_to_start(facts) and not is_stopped(facts) for facts in kept)
 
 
 def _may_be_voting(facts: HostFacts) -> bool:
+    if is_stopped(facts):
+        return False
     data = facts.data
-    is_crashing = data and data.crash and facts.api.status is None  # one that responds fails only at its next start
-    return not is_stopped(facts) and not (data and (data.empty or data.unwritten or is_crashing))
+    if data is None:
+        return True
+    if data.empty or data.unwritten:
+        return False  # A member that follows the quorum would have its writes.
+    # If etcd responds, it is still working, and fails only at its next start.
+    is_crashing = data.crash and facts.api.status is None
+    return not is_crashing
 
 
 def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
@@ -517,18 +592,19 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
 
     The key is the host's name, or the member's ID if the inventory does not list its host.
     """
-    inventory, survey = outage.hosts.inventory, outage.survey
+    survey = outage.survey
     facts = survey[outage.newest.name]
     if not isinstance(facts, HostFacts) or facts.data is None:
         return {}
     listed = {voter.member.id for voter in outage.voters}
     added = [member for member in voters_of(facts.data.eventual_members) if member.id not in listed]
-    located = [(member, outage.hosts.host_of(member)) for member in added]
-    return {
-        host or f"{member.id:x}": member
-        for member, host in located
-        if not isinstance(survey.get(host), HostFacts) and not is_declared_lost(host, inventory, survey, member)
-    }
+    in_doubt = {}
+    for member in added:
+        host = outage.hosts.host_of(member)
+        is_reached = isinstance(survey.get(host), HostFacts)
+        if not is_reached and not is_declared_lost(host, outage.hosts.inventory, survey, member):
+            in_doubt[host or f"{member.id:x}"] = member
+    return in_doubt
 
 
 def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
@@ -537,14 +613,14 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     keep = flags_for(LossKind.CORRUPT_ALARM, hosts.inventory.etcd.survivor or reporting[0])
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
-    if REPLACE not in hosts.means.repairs:
+    if REPLACE not in hosts.means.repairs:  # No flag helps a run that lacks the steps.
         remedy = "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py."
         keep = Decisions()
     return [Problem("alarm-corrupt", "", summary, remedy, keep, Evidence.CONFLICTING_DATA)]
 
 
 def _writing_problem(facts: HostFacts) -> Problem:
-    if is_in_quorum(facts):
+    if is_in_quorum(facts):  # The process has confirmed the quorum, so a more exact cause can be named.
         return check_process(facts, may_restart=False)[0]
     return Problem(
         "writing-but-not-responding",

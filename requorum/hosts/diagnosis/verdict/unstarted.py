@@ -22,8 +22,13 @@ def is_unannounced(member: Member | DbMember) -> bool:
 
 
 def has_unplaced_member(reached: Sequence[HostFacts]) -> bool:
-    own = {url for facts in reached for url in (*facts.conf.peer_urls, *(facts.move.listed if facts.move else ()))}
-    return any(not own.issuperset(member.peer_urls) for member in known_members(reached))
+    """Return whether some member has a peer URL that belongs to no reached host. The survey probes such URLs."""
+    own_urls: set[str] = set()
+    for facts in reached:
+        own_urls.update(facts.conf.peer_urls)
+        if facts.move:  # The member list still has the URLs from before the move.
+            own_urls.update(facts.move.listed)
+    return any(not own_urls.issuperset(member.peer_urls) for member in known_members(reached))
 
 
 def accepts_connections(member: Member | DbMember, survey: Survey) -> bool:
@@ -31,23 +36,42 @@ def accepts_connections(member: Member | DbMember, survey: Survey) -> bool:
 
 
 def unstarted_on_disk(newest: DataDir, reached: Sequence[HostFacts]) -> tuple[Member, ...]:
-    """Return the members of `newest` whose start no host's data records, including those of uncommitted additions.
+    """Return the members of `newest` whose start no host's data records, including those of uncommitted additions."""
+    if newest.log is None or newest.db is None:
+        return ()  # The part that is unreadable may record a start.
+    if newest.has_outdated_members:
+        return ()  # So may the entries between the database and the WAL that was read.
 
-    The database of etcd 3.5 may lack the names of members that have started. There the WAL must reach back to the
-    addition, because the announcement would follow it.
-    """
-    if newest.log is None or newest.db is None or newest.has_outdated_members:
-        return ()
-    everything = [facts.data for facts in reached if facts.data is not None]
-    started = {data.node_id for data in everything} | {id_ for data in everything for id_ in data.announced}
-    started |= {m.id for data in everything for m in data.members if not is_unannounced(m)}
-    added = {c.node_id for c in newest.log.conf_changes if c.kind.startswith("add") and c.index >= newest.log.begins}
+    started = _find_started(reached)
+    added_in_wal = set()
+    for change in newest.log.conf_changes:
+        if change.kind.startswith("add") and change.index >= newest.log.begins:
+            added_in_wal.add(change.node_id)
+    is_3_5_or_later = newest.db.term is not None
+
     listed = {member.id: member for member in (*newest.members, *newest.eventual_members)}
-    return tuple(
-        Member(m.id, "", m.peer_urls, (), m.is_learner)
-        for m in listed.values()
-        if is_unannounced(m) and m.id not in started and (m.id in added or newest.db.term is None)
-    )
+    unstarted = []
+    for member in listed.values():
+        if not is_unannounced(member) or member.id in started:
+            continue
+        # The database of etcd 3.5 may lack the names of members that have started. There the WAL must reach back to the
+        # addition, because the announcement would follow it.
+        if is_3_5_or_later and member.id not in added_in_wal:
+            continue
+        unstarted.append(Member(member.id, "", member.peer_urls, (), member.is_learner))
+    return tuple(unstarted)
+
+
+def _find_started(reached: Sequence[HostFacts]) -> set[int | None]:
+    """Return the IDs of the members that have data of their own, or whose announcement is in a WAL or a member list."""
+    started: set[int | None] = set()
+    for facts in reached:
+        if facts.data is None:
+            continue
+        started.add(facts.data.node_id)
+        started.update(facts.data.announced)
+        started.update(member.id for member in facts.data.members if not is_unannounced(member))
+    return started
 
 
 def unstarted_members(survey: Survey, host: str) -> tuple[Member, ...]:
@@ -61,14 +85,13 @@ def unstarted_members(survey: Survey, host: str) -> tuple[Member, ...]:
 
 
 def is_in_every_quorum(inspected: Collection[int], newest: DataDir) -> bool:
-    """Return whether every quorum includes one of these members, so that their WALs contain every committed entry.
-
-    That must be true before and after an uncommitted membership change. With several, the lists between are unknown.
-    """
-    lists = [voter_ids_of(newest.members), voter_ids_of(newest.eventual_members)]
-    if len(lists[0] ^ lists[1]) > 1:
-        return False
-    return not any(has_quorum_without(voters, inspected) for voters in lists)
+    """Return whether every quorum includes one of these members, so that their WALs contain every committed entry."""
+    # A membership change that is uncommitted here may have been committed elsewhere, so both lists count.
+    before = voter_ids_of(newest.members)
+    after = voter_ids_of(newest.eventual_members)
+    if len(before ^ after) > 1:
+        return False  # With several changes, the lists between them are unknown.
+    return not has_quorum_without(before, inspected) and not has_quorum_without(after, inspected)
 
 
 def describe_unstarted(member: Member) -> str:
