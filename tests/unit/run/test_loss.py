@@ -30,3 +30,8 @@ REPLACED = "Writes that only the replaced members have are lost. Their data is b
 )
 def test_the_parts_are_worded_in_order(loss, expected):
     assert (str(loss).splitlines(), bool(loss)) == (expected, bool(expected))
+
+
+@pytest.mark.parametrize("doubt", [{"uninspected": ("a",)}, {"earlier": ("Gone.",)}])
+def test_another_history_does_not_hide_a_doubt_about_the_kept_one(doubt):
+    assert "Within the kept history" in str(replace(NO_LOSS, other_histories="Other.", **doubt))

@@ -10,6 +10,7 @@ from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.machine.process import OpenFile, Process
+from requorum.hosts.facts.state.v2_api import DENIED
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     THREE,
@@ -22,6 +23,7 @@ from tests.unit.builders import (
     machine,
     members,
     name,
+    recovery_marker,
     stopped,
     survey,
     unreachable,
@@ -149,3 +151,27 @@ def test_a_container_that_a_stop_would_remove_needs_its_commands_before_a_recove
     found = diagnose(inventory(), survey(stopped(0), host, emptied(2)))
     assert codes(found) == [("data-dir-deleted", name(1)), ("container-removed-on-stop", name(1))]
     assert "`start_command`" in found.problems[0].remedy
+
+
+@pytest.mark.parametrize("record", ["marker", "forced_by"])
+def test_the_survivor_of_a_recovery_is_saved_although_the_quorum_needs_it(record):
+    survivor = replace(with_open_files(healthy(1)), **{record: recovery_marker(1)})
+    assert list(processes_to_save([healthy(0), survivor, emptied(2)])) == [name(1)]
+
+
+def test_a_follower_waits_only_while_the_quorum_needs_it_and_the_cluster_can_grow():
+    pair = [healthy(0, members(0, 1)), with_open_files(healthy(1, members(0, 1)))]
+    assert processes_to_save(pair)
+    assert not processes_to_save([*pair, emptied(2)])
+    assert processes_to_save([healthy(0), with_open_files(healthy(1)), healthy(2), emptied(3)])
+
+
+@pytest.mark.parametrize("sign", [{"has_keys": True}, {"error": DENIED}])
+def test_a_process_is_not_ended_while_it_may_have_the_only_v2_keys(sign):
+    v2 = replace(gone(1).v2, **sign)
+    serving = replace(with_open_files(healthy(1)), v2=v2)
+    assert not processes_to_save([healthy(0), replace(gone(1), v2=v2)])
+    assert not processes_to_save([serving])
+    assert processes_to_save([serving], accepts_loss=True)
+    assert processes_to_save([healthy(0), serving, healthy(2)])
+    assert processes_to_save([replace(gone(1, MOVED), v2=v2)])

@@ -30,6 +30,7 @@ from tests.unit.builders import (
     members,
     name,
     process,
+    recovery_marker,
     stopped,
     survey,
     unreachable,
@@ -342,3 +343,40 @@ def test_the_copy_that_would_be_put_back_decides_whether_the_flag_is_recommended
     host = replace(near(*(copy.folder for copy in copies)), nearby_data=copies, left_behind=copies)
     [problem] = diagnose(inventory(), survey(healthy(0), host, healthy(2))).problems
     assert problem.decisions == (Decisions() if has_newest_diverged else KEEP)
+
+
+def with_copy(n, copy):
+    seen = machine(n, has_wal=False, nearby_data=(BAK,))
+    return replace(emptied(n), machine=seen, nearby_data=(NearbyData(BAK, copy),))
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        pytest.param(with_copy(1, replace(NEWER, busy=True)), id="in use"),
+        pytest.param(with_copy(1, replace(NEWER, unread=True)), id="not fetched"),
+        pytest.param(with_copy(1, data(7)), id="of an unlisted member"),
+        pytest.param(with_copy(1, data(7, members(8), error="torn")), id="of another cluster"),
+        pytest.param(replace(with_copy(1, NEWER), marker=recovery_marker()), id="during a recovery"),
+        pytest.param(replace(stopped(1), nearby_data=(NearbyData(BAK, NEWER),)), id="next to member data"),
+    ],
+)
+def test_a_copy_that_is_not_put_back_even_by_the_flag(host):
+    assert chosen_copy(with_decisions(inventory(), KEEP), survey(host)) == ""
+
+
+@pytest.mark.parametrize(
+    ("other", "loses"),
+    [
+        (with_copy(2, wal_data(2, last=(2, 110), revision=60)), False),
+        (with_copy(2, wal_data(2, revision=61)), True),
+        (with_copy(2, wal_data(2, error="torn")), True),
+        (with_copy(2, wal_data(2, cluster=0xC2)), True),
+        (with_copy(2, wal_data(7, last=(2, 111))), True),
+        (replace(emptied(2), db_only_revision=60), False),
+        (replace(emptied(2), db_only_revision=61), True),
+    ],
+)
+def test_the_proposed_flags_accept_a_loss_only_if_other_data_may_be_newer(other, loses):
+    problem = diagnose(inventory(), survey(emptied(0), with_copy(1, NEWER), other)).problems[0]
+    assert problem.decisions == replace(KEEP, accept_loss=loses)
