@@ -24,7 +24,7 @@ from requorum.etcd.storage.requests import (
     read_request,
 )
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.offline.salvage.rescue.records import fingerprint, unpack
+from requorum.offline.salvage.rescue.records import SOUND, fingerprint, unpack
 
 
 class Outline:
@@ -37,8 +37,11 @@ class Outline:
         self.writes: list[int] = []
         """The indexes of the entries that may make a revision."""
         self.first_put = 0
+        """The index of the first entry that puts a value; 0 if there is none."""
         self.granted: set[int] = set()
+        """The leases that its entries grant."""
         self._plain_puts: list[int] = []
+        """The indexes of the puts that need no lease and no earlier value. Only an alarm or a permission fails them."""
         self._kept: set[bytes] = set()  # the keys that are put without a value
         self.rules: list[tuple[int, Auth | SetAlarm]] = []
         """The entries that change which writes etcd refuses."""
@@ -55,14 +58,15 @@ class Outline:
             self.granted.add(request.lease)
         elif isinstance(request, Put | Delete | Txn | Revoke):
             self.writes.append(index)
-        if isinstance(request, Put) and not (request.lease or request.keeps_value or request.keeps_lease):
+        if isinstance(request, Put) and _is_plain(request):
             self._plain_puts.append(index)
         for put in puts_of(request):
             if put.keeps_value:
                 self._kept.add(put.key)
                 continue
             mark = fingerprint(put.key, zlib.crc32(put.value))
-            self.puts[mark] = index if self.puts.get(mark, index) == index else 0
+            if self.puts.setdefault(mark, index) != index:
+                self.puts[mark] = 0  # A record with this value could come from either entry.
             self.first_put = self.first_put or index
 
     def count_writes(self, first: int, end: int) -> int:
@@ -71,45 +75,77 @@ class Outline:
 
     def count_matches(self, records: Iterable[bytes]) -> int:
         """Return how many of these records have what an entry puts."""
-        return sum(fingerprint(one.key, one.crc) in self.puts for one in map(unpack, records))
+        return sum(fingerprint(record.key, record.crc) in self.puts for record in map(unpack, records))
 
     def is_contradicted(self, records: Iterable[bytes], anchors: dict[int, int], *, may_refuse: bool) -> bool:
         """Return whether the anchors are coincidences, because no entry puts most of the records around them."""
-        earlier = 0 if may_refuse or self.rules else bisect_left(self._plain_puts, min(anchors))
-        first, last = min(anchors.values()) - earlier, max(anchors.values())
-        around = (one for one in map(unpack, records) if first <= one.revision <= last and one.key not in self._kept)
-        puts = (one for one in around if one.version and not one.condition)
-        return sum(1 if fingerprint(one.key, one.crc) in self.puts else -1 for one in puts) < 0
+        first = min(anchors.values())
+        last = max(anchors.values())
+        if not may_refuse and not self.rules:
+            # Each plain put before the first anchor made a revision, so the stretch must explain those too.
+            first -= bisect_left(self._plain_puts, min(anchors))
+        explained = 0
+        unexplained = 0
+        for record in map(unpack, records):
+            if not first <= record.revision <= last:
+                continue
+            if record.key in self._kept:
+                continue  # A put that keeps the value repeats one that may be older than the WAL.
+            if not record.version or record.condition != SOUND:
+                continue  # A deletion or a damaged value matches no put, even in the right WAL.
+            if fingerprint(record.key, record.crc) in self.puts:
+                explained += 1
+            else:
+                unexplained += 1
+        return unexplained > explained
 
     def find_anchors(self, records: Iterable[bytes], *, may_jump: bool) -> dict[int, int]:
-        """Return the revision of each anchor by its index, in order."""
-        found: dict[int, int] = {}
-        for one in map(unpack, records):
-            if not one.is_deletion and (index := self.puts.get(fingerprint(one.key, one.crc))):
-                found[index] = one.revision if found.get(index, one.revision) == one.revision else 0
+        """Return the revision of each anchor by its index, in order.
+
+        `may_jump` says that some records were renumbered, so that revisions can rise faster than the entries explain.
+        """
         chain: list[tuple[int, int]] = []
-        for index, revision in _longest_rise(sorted(one for one in found.items() if one[1])):
-            # A record that is too old for the next anchor was made by an equal put before the WAL begins.
-            lowest = chain[-1][1] - self.count_writes(index, chain[-1][0]) if chain else 0
-            if revision >= lowest or may_jump or is_bumped(lowest, revision):
-                chain.append((index, revision))
+        # Revisions rise with the index, so a match that is out of order is a coincidence.
+        for index, revision in _longest_rise(self._find_unique_matches(records)):
+            if chain and not may_jump:
+                next_index, next_revision = chain[-1]
+                lowest = next_revision - self.count_writes(index, next_index)
+                if revision < lowest and not is_bumped(lowest, revision):
+                    continue  # The record is too old for the next anchor. An equal put made it before the WAL begins.
+            chain.append((index, revision))
         return dict(reversed(chain))
+
+    def _find_unique_matches(self, records: Iterable[bytes]) -> list[tuple[int, int]]:
+        """Return the index and the revision of each entry whose puts match the records of only one revision, in order."""
+        revision_of: dict[int, int] = {}
+        for record in map(unpack, records):
+            if record.is_deletion:
+                continue
+            index = self.puts.get(fingerprint(record.key, record.crc))
+            if index and revision_of.setdefault(index, record.revision) != record.revision:
+                revision_of[index] = 0  # The entry could have made either revision.
+        return sorted((index, revision) for index, revision in revision_of.items() if revision)
+
+
+def _is_plain(put: Put) -> bool:
+    return not (put.lease or put.keeps_value or put.keeps_lease)
 
 
 def puts_of(request: Request | Operation) -> Iterator[Put]:
+    """Yield the puts of a request, including both branches of a transaction."""
     if isinstance(request, Put):
         yield request
     elif isinstance(request, Txn):
-        for one in (*request.success, *request.failure):
-            yield from puts_of(one)
+        for operation in (*request.success, *request.failure):
+            yield from puts_of(operation)
 
 
 def _longest_rise(pairs: list[tuple[int, int]]) -> Iterator[tuple[int, int]]:
     """Yield the longest sequence of pairs whose second numbers rise, from its end."""
-    ends: list[int] = []
-    previous: list[int] = []
+    ends: list[int] = []  # For each length, this is the pair with the lowest revision that ends such a sequence.
+    previous: list[int] = []  # For each pair, this is the pair before it in its sequence, or -1.
     for at, (_, revision) in enumerate(pairs):
-        length = bisect_left(ends, revision, key=lambda one: pairs[one][1])
+        length = bisect_left(ends, revision, key=lambda end: pairs[end][1])
         previous.append(ends[length - 1] if length else -1)
         ends[length : length + 1] = [at]
     at = ends[-1] if ends else -1

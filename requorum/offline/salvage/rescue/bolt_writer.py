@@ -44,6 +44,7 @@ def write_database(path: Path, buckets: Mapping[bytes, Items], *, page_size: int
         roots = {name: struct.pack("<QQ", writer.write_tree(items), 0) for name, items in buckets.items()}
         root = writer.write_tree(sorted(roots.items()), BUCKET)
         file.seek(0)
+        # The meta pages come last, so that an interrupted write does not look like a database.
         for txid in (0, 1):
             file.write(encode_meta(Meta(page_size, root, writer.pages, txid, _FREELIST_PAGE)))
         if checksum:
@@ -55,7 +56,8 @@ class _Writer:
     """Append trees to a file, each child before its parent."""
 
     def __init__(self, file: BinaryIO, page_size: int) -> None:
-        self._file, self._page_size = file, page_size
+        self._file = file
+        self._page_size = page_size
         self._levels: list[list[tuple[bytes, int]]] = []
         """The first key and the number of each page that has no parent yet, from the leaves upwards."""
         self.pages = _FREELIST_PAGE
@@ -66,16 +68,20 @@ class _Writer:
         """Write the pages of a bucket, and return the number of its root."""
         self._levels = []
         leaf: list[tuple[bytes, bytes]] = []
-        used, previous = HEADER.size, b""
+        used = HEADER.size
+        previous = b""
         for key, value in items:
             if key <= previous:
                 raise DataError(f"expected a key after {previous[:40]!r} for the new database, found {key[:40]!r}")
             size = LEAF_ITEM.size + len(key) + len(value)
-            if len(leaf) >= _MIN_ITEMS and size > -used % self._page_size:
+            room = -used % self._page_size
+            if len(leaf) >= _MIN_ITEMS and size > room:
                 self._write_leaf(leaf, flags)
-                leaf, used = [], HEADER.size
+                leaf = []
+                used = HEADER.size
             leaf.append((key, value))
-            used, previous = used + size, key
+            used = used + size
+            previous = key
         self._write_leaf(leaf, flags)
         level = 0
         while len(self._levels[level]) > 1:
@@ -84,8 +90,10 @@ class _Writer:
         return self._levels[level][0][1]
 
     def _write_leaf(self, items: list[tuple[bytes, bytes]], flags: int) -> None:
-        table, position = [], len(items) * LEAF_ITEM.size
+        table = []
+        position = len(items) * LEAF_ITEM.size
         for key, value in items:
+            # bbolt counts the position of a key from that key's own entry in the table.
             table.append(LEAF_ITEM.pack(flags, position, len(key), len(value)))
             position += len(key) + len(value) - LEAF_ITEM.size
         number = self._write_page(LEAF, table, [part for item in items for part in item])
@@ -97,20 +105,26 @@ class _Writer:
         self._levels[level].append((key, number))
         # A revision is one byte longer if it is a deletion. Keys that vary more only make the page overflow.
         capacity = max(_MIN_CHILDREN, (self._page_size - HEADER.size) // (BRANCH_ITEM.size + len(key) + 1))
+        # Some children are held back, so that the last branch of this level has enough of them.
         if len(self._levels[level]) >= capacity + _MIN_CHILDREN:
             self._write_branch(level, capacity)
 
     def _write_branch(self, level: int, count: int) -> None:
-        children, self._levels[level] = self._levels[level][:count], self._levels[level][count:]
-        table, position = [], count * BRANCH_ITEM.size
+        children = self._levels[level][:count]
+        self._levels[level] = self._levels[level][count:]
+        table = []
+        position = count * BRANCH_ITEM.size
         for key, child in children:
             table.append(BRANCH_ITEM.pack(position, len(key), child))
             position += len(key) - BRANCH_ITEM.size
-        self._add_child(level + 1, children[0][0], self._write_page(BRANCH, table, [key for key, _ in children]))
+        keys = [key for key, _ in children]
+        number = self._write_page(BRANCH, table, keys)
+        self._add_child(level + 1, keys[0], number)
 
     def _write_page(self, kind: int, table: list[bytes], contents: list[bytes]) -> int:
         body = b"".join(table + contents)
-        number, size = self.pages, HEADER.size + len(body)
+        number = self.pages
+        size = HEADER.size + len(body)
         overflow = (size - 1) // self._page_size
         self._file.writelines((HEADER.pack(number, kind, len(table), overflow), body, bytes(-size % self._page_size)))
         self.pages += overflow + 1

@@ -10,6 +10,7 @@ Only `Estimate` changes these numbers, both its own and the copies in the versio
 from __future__ import annotations
 
 from requorum.offline.salvage.rescue.keys import Version
+from requorum.offline.salvage.rescue.records import FIRST_REVISION
 
 _RECENT = 1000
 """How many of the last writes a comparison can give their revisions."""
@@ -39,7 +40,9 @@ class Estimate:
 
     def start(self, revision: int, max_error: int) -> None:
         """Begin again at a revision. The versions that were written before can no longer be corrected."""
-        self.revision, self.max_error, self._likely_error = revision, max_error, max_error
+        self.revision = revision
+        self.max_error = max_error
+        self._likely_error = max_error
         self._estimated = []
 
     def advance(self, makes_revision: bool, *, is_sure: bool, is_blind: bool) -> None:
@@ -53,23 +56,31 @@ class Estimate:
 
     def stamp(self, version: Version) -> None:
         """Give a new version the present revision, and keep it for later corrections if that is a guess."""
-        version.revision, version.corrections = self.revision, self._corrections
-        version.max_error, version.likely_error = self.max_error, self._likely_error
+        version.revision = self.revision
+        version.corrections = self._corrections
+        version.max_error = self.max_error
+        version.likely_error = self._likely_error
         if self.max_error:
             self._estimated.append(version)
 
     def replace_with(self, known: int) -> None:
         """Continue from a known revision, and pass on what it shows to the versions that were written before it."""
         error = known - self.revision
-        for one in self._estimated:
-            one.likely_error = one.max_error if error else 0
-            missed = self._corrections - one.corrections
-            if not error and not missed and one.max_error == 1:  # The only guess before it is taken as confirmed.
-                one.max_error = 0
-            elif one.max_error == self.max_error and abs(error) <= self.max_error:
-                one.revision, one.max_error = max(2, one.revision + missed + error), 0
-                if one.version == 1:
-                    one.created = one.revision
+        for version in self._estimated:
+            # If the estimate was wrong, any of the guesses may be the cause.
+            version.likely_error = version.max_error if error else 0
+            missed = self._corrections - version.corrections
+            if not error and not missed and version.max_error == 1:
+                version.max_error = 0  # The only guess before it is taken as confirmed.
+                continue
+            if version.max_error != self.max_error:
+                continue  # There was a guess after it, so its share of the error is unknown.
+            if abs(error) > self.max_error:
+                continue  # The guesses cannot explain this error, so it may have arisen after this version.
+            version.revision = max(FIRST_REVISION, version.revision + missed + error)
+            version.max_error = 0
+            if version.version == 1:  # This write created the key.
+                version.created = version.revision
         self.start(known, 0)
 
     def correct(self, version: Version, seen: int) -> None:
@@ -80,13 +91,19 @@ class Estimate:
         if not version.likely_error:
             return
         recent = self._estimated[-_RECENT:]
-        if not any(one is version for one in recent):
+        if not any(other is version for other in recent):
             return
-        shift = seen - (version.revision + self._corrections - version.corrections)
+        shift = seen - self._corrected_revision(version)
         self.revision = max(1, self.revision + shift)
         self._corrections += shift
         self._likely_error = max(0, self._likely_error - version.likely_error)
-        for one in recent:
-            if one.max_error == version.max_error:
-                one.revision = seen if one is version else max(2, one.revision + self._corrections - one.corrections)
-                one.corrections, one.likely_error = self._corrections, 0
+        for other in recent:
+            if other.max_error != version.max_error:
+                continue  # There is a guess between the two, so they may be wrong by different amounts.
+            other.revision = seen if other is version else max(FIRST_REVISION, self._corrected_revision(other))
+            other.corrections = self._corrections
+            other.likely_error = 0
+
+    def _corrected_revision(self, version: Version) -> int:
+        """Return the revision of a version with the corrections that it has missed."""
+        return version.revision + self._corrections - version.corrections

@@ -16,61 +16,100 @@ class History:
     """The best copy of every record that any page has. It takes the records out of the trees."""
 
     def __init__(self, trees: Sequence[Tree]) -> None:
-        self.trees = {one.file: one for one in trees}
-        self.newest = max(one.newest for one in trees)
-        self.compacted = max(one.compacted for one in trees)
-        self.covered = Ranges(span for one in trees for span in one.covered).whole_revisions()
+        self.trees = {tree.file: tree for tree in trees}
+        self.newest = max(tree.newest for tree in trees)
+        self.compacted = max(tree.compacted for tree in trees)
+        covered: list[tuple[int, int]] = []
+        uncompacted: list[tuple[int, int]] = []
+        for tree in trees:
+            after_compaction = (tree.compacted + 1) << SUB_BITS
+            covered += tree.covered
+            uncompacted += [(max(first, after_compaction), last) for first, last in tree.covered]
+        self.covered = Ranges(covered).whole_revisions()
         """The revisions of which no record is missing, except those that a compaction has removed."""
-        uncompacted = (
-            (max(first, one.compacted + 1 << SUB_BITS), last) for one in trees for first, last in one.covered
-        )
         self.recorded = Ranges([(0, 1), *Ranges(uncompacted).whole_revisions()])
-        """The revisions of which every change is known."""
+        """The revisions of which every change is known. Revisions 0 and 1 never have any."""
         self.records: list[bytes] = []
-        with progress.task("Compare the records", total=sum(len(one.records) for one in trees), unit="records") as task:
-            for _, group in groupby(heapq.merge(*(one.records for one in trees)), prefix_of):
-                self.records.append(self._choose(copies := list(group)))
+        total = sum(len(tree.records) for tree in trees)
+        with progress.task("Compare the records", total=total, unit="records") as task:
+            for _, group in groupby(heapq.merge(*(tree.records for tree in trees)), prefix_of):
+                copies = list(group)
+                self.records.append(self._merge(copies))
                 task.advance(len(copies))
-        for one in trees:
-            one.records = []
+        for tree in trees:
+            tree.records = []
 
     def at(self, revision: int) -> list[Record]:
-        return find_records(self.records, revision << SUB_BITS, revision + 1 << SUB_BITS)
+        return find_records(self.records, revision << SUB_BITS, (revision + 1) << SUB_BITS)
 
     def current_at(self, record: Record) -> int:
         """Return the revision up to which a key's last record is known not to have been replaced."""
-        return max(record.revision, 0 if record.is_loose else self.trees[record.file].current_at)
+        if record.is_loose:
+            return record.revision  # A free page keeps a record long after it was replaced.
+        return max(record.revision, self.trees[record.file].current_at)
 
     def read_value(self, record: Record) -> bytes:
         """Return the value of a record. Raises OSError."""
         with self.trees[record.file].database.path.open("rb", buffering=0) as file:
             return os.pread(file.fileno(), record.size, record.offset)
 
-    def _choose(self, packed: list[bytes]) -> bytes:
-        copies = [unpack(one) for one in packed]
-        best = copies[0]
-        if len(copies) == 1 and not best.is_loose and len(self.trees) == 1 and not self.trees[best.file].is_stale:
-            return packed[0]
-        rivals = [one for one in copies if one.condition == best.condition]
-        best = min(rivals, key=lambda one: (one.is_loose, self.trees[one.file].is_stale, -self.current_at(one)))
-        saved = (one for one in rivals if self.trees[one.file].database.is_backup and not one.is_loose)
-        best = next((one for one in saved if one.crc != best.crc and one.content[:-1] == best.content[:-1]), best)
-        tree, condition = self.trees[best.file], best.condition
-        may_be_stale = best.is_loose or tree.is_stale
-        is_disputed = any(one.content != best.content and (may_be_stale or not one.is_loose) for one in rivals)
-        # Lost writes hit recent pages. In any other, only a page in the middle of a value escapes every check.
-        has_middle = (best.offset + best.size) // tree.page_size - best.offset // tree.page_size > 1
-        is_exposed = (best.overflows and best.revision > tree.compacted) or (has_middle and tree.is_stale)
-        if is_disputed or (may_be_stale and is_exposed and len(rivals) == 1):
+    def _merge(self, packed: list[bytes]) -> bytes:
+        """Return the best of the sorted copies of a record, marked with what the other pages say about it."""
+        copies = [unpack(copy) for copy in packed]
+        first = copies[0]
+        is_alone = len(copies) == 1 and len(self.trees) == 1
+        if is_alone and not self._may_be_stale(first):
+            return packed[0]  # This is the usual case, and no other page has anything to add.
+        rivals = [copy for copy in copies if copy.condition == first.condition]
+        best = self._choose(rivals)
+        condition = best.condition
+        if self._is_suspect(best, rivals):
             condition = max(condition, SUSPECT)
-        holders = [self.trees[one.file] for one in copies if not one.is_loose]
-        kept_at = max((one.compacted for one in holders if not one.is_stale), default=-1)
-        is_compacted = any(
-            one.compacted > kept_at
-            and best.revision <= one.compacted
-            and one.has_removed(best, sum(copy.file == one.file for copy in copies))
-            for one in self.trees.values()
-        )
-        is_loose = not any(one.current_at >= tree.current_at for one in holders)
+        holders = [self.trees[copy.file] for copy in copies if not copy.is_loose]
+        # `current_at` goes by the file of the chosen copy. A tree that is older than that file cannot vouch for so much.
+        is_loose = not any(holder.current_at >= self.trees[best.file].current_at for holder in holders)
+        is_compacted = self._is_compacted(best, copies, holders)
         best = best._replace(condition=condition, is_loose=is_loose, is_compacted=is_compacted)
-        return packed[0] if best == copies[0] else best.pack()
+        return packed[0] if best == first else best.pack()
+
+    def _may_be_stale(self, record: Record) -> bool:
+        return record.is_loose or self.trees[record.file].is_stale
+
+    def _choose(self, rivals: list[Record]) -> Record:
+        """Return the most reliable of several copies that are in the same condition."""
+        best = min(rivals, key=lambda copy: (copy.is_loose, self.trees[copy.file].is_stale, -self.current_at(copy)))
+        for copy in rivals:
+            if copy.is_loose or not self.trees[copy.file].database.is_backup:
+                continue
+            # If only the values differ, one of them is damaged. The member's file is the one that is known to have damage.
+            if copy.crc != best.crc and copy.metadata == best.metadata:
+                return copy
+        return best
+
+    def _is_suspect(self, best: Record, rivals: list[Record]) -> bool:
+        """Return whether the value of the chosen copy may be wrong, even if its own bytes show no damage."""
+        if not self._may_be_stale(best):
+            # Only another tree can dispute it. The overflow pages of a free leaf may have been reused.
+            return any(copy.content != best.content and not copy.is_loose for copy in rivals)
+        if len(rivals) > 1:
+            # Copies that agree confirm each other.
+            return any(copy.content != best.content for copy in rivals)
+        tree = self.trees[best.file]
+        if best.overflows and best.revision > tree.compacted:
+            return True  # Lost writes hit recent pages, and an overflow page has no header that would show it.
+        # In an older record, only a page in the middle of the value escapes every check.
+        first_page = best.offset // tree.page_size
+        last_page = (best.offset + best.size) // tree.page_size
+        return tree.is_stale and last_page - first_page > 1
+
+    def _is_compacted(self, record: Record, copies: list[Record], holders: list[Tree]) -> bool:
+        """Return whether a compaction has removed a record. `holders` are the databases that have it in their trees."""
+        kept_at = max((holder.compacted for holder in holders if not holder.is_stale), default=-1)
+        for tree in self.trees.values():
+            if tree.compacted <= kept_at:
+                continue  # A sound tree still has the record after that compaction.
+            if record.revision > tree.compacted:
+                continue  # No compaction has reached the record there. If it is absent, it is lost.
+            if tree.has_removed(record, sum(copy.file == tree.file for copy in copies)):
+                return True
+        return False

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from requorum.etcd.storage.key_order import KeyOrder
 from requorum.etcd.storage.requests import Put, read_request
@@ -13,8 +13,17 @@ from requorum.offline.salvage.rescue.anchors import puts_of
 from requorum.offline.salvage.rescue.history import History
 from requorum.offline.salvage.rescue.records import DAMAGED, Record, unpack
 
-Source: TypeAlias = "Record | tuple[Stretch, int, int]"
-"""Where a value is: in a record, or in the put with some number in the entry with some index."""
+
+class WalValue(NamedTuple):
+    """The place of a value in the WAL."""
+
+    stretch: Stretch
+    entry_index: int
+    put_number: int
+    """Which of the entry's puts has it, in the order of `puts_of`."""
+
+
+Source: TypeAlias = "Record | WalValue"
 
 
 @dataclass(slots=True)
@@ -27,6 +36,7 @@ class Version:
     lease: int = 0
     crc: int = 0
     source: Source | None = None
+    """Where its value is; None if that is lost."""
     is_sure: bool = True
     """Its existence and value depend on no guess."""
     is_counted: bool = True
@@ -62,29 +72,42 @@ class Keys:
     """Every key that has been seen, including deleted ones."""
 
     def __init__(self, history: History) -> None:
-        self._history, self._loaded = history, 0
+        self._history = history
+        self._loaded = 0
         self.stored: dict[bytes, bytes] = {}
         """The last record of each key, packed; empty if only the WAL has the key."""
         self.written: dict[bytes, Version] = {}
+        """The versions that the WAL has written. They take precedence over the records."""
         self.earlier: dict[bytes, Record] = {}
         """For a key with a damaged record, the last record before it that is not damaged."""
         self.leased: defaultdict[int, set[bytes]] = defaultdict(set)
         """The keys that have been attached to each lease at some time."""
         self._order: KeyOrder | None = None
-        self._puts: tuple[int, list[Put]] = (-1, [])
+        # The last entry that was decoded is kept, because a transaction can have many puts.
+        self._decoded_index = -1
+        self._decoded_puts: list[Put] = []
 
     def load(self, revision: int) -> None:
         """Take in the records up to a revision."""
         records = self._history.records
-        while self._loaded < len(records) and (one := unpack(records[self._loaded])).revision <= revision:
-            if one.key:
-                if one.condition == DAMAGED and (before := self.record_of(one.key)) and before.condition != DAMAGED:
-                    self.earlier[one.key] = before
-                self._note(one.key, one.lease)
-                self.stored[one.key] = records[self._loaded]
-                if (old := self.written.get(one.key)) and max(old.doubted_at, old.highest) < one.revision:
-                    del self.written[one.key]
+        while self._loaded < len(records):
+            packed = records[self._loaded]
+            record = unpack(packed)
+            if record.revision > revision:
+                break
             self._loaded += 1
+            if not record.key:
+                continue  # A revision bump leaves an empty record.
+            if record.condition == DAMAGED:
+                before = self.record_of(record.key)
+                if before and before.condition != DAMAGED:
+                    self.earlier[record.key] = before
+            self._note(record.key, record.lease)
+            self.stored[record.key] = packed
+            # The record replaces a version from the WAL only if it is newer, however wrong the estimate may be.
+            written = self.written.get(record.key)
+            if written and max(written.doubted_at, written.highest) < record.revision:
+                del self.written[record.key]
 
     def write(self, key: bytes, version: Version) -> None:
         """Set the state of a key from the WAL. As in `load`, the empty key is ignored, because no client can read it."""
@@ -94,7 +117,8 @@ class Keys:
 
     def record_of(self, key: bytes) -> Record | None:
         """Return the last loaded record of a key."""
-        return unpack(packed) if (packed := self.stored.get(key)) else None
+        packed = self.stored.get(key)
+        return unpack(packed) if packed else None
 
     def between(self, key: bytes, end: bytes) -> list[bytes]:
         """Return the keys that a request names, whether or not they exist."""
@@ -107,11 +131,11 @@ class Keys:
         """Return a value. Raises OSError."""
         if isinstance(source, Record):
             return self._history.read_value(source)
-        stretch, index, number = source
-        if self._puts[0] != index:
-            [entry] = stretch.between(index, index)
-            self._puts = index, list(puts_of(read_request(entry.data)))
-        return self._puts[1][number].value
+        if self._decoded_index != source.entry_index:
+            [entry] = source.stretch.between(source.entry_index, source.entry_index)
+            self._decoded_puts = list(puts_of(read_request(entry.data)))
+            self._decoded_index = source.entry_index
+        return self._decoded_puts[source.put_number].value
 
     def _note(self, key: bytes, lease: int) -> None:
         if key not in self.stored:

@@ -8,13 +8,18 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+FIRST_REVISION = 2
+"""The revision of a cluster's first write. An empty cluster is at revision 1."""
 SUB_BITS = 32
 """A position is a revision, followed by this many bits for the number of the change within it."""
 END = 1 << 96
 """A position after every record."""
 
 SOUND, SUSPECT, DAMAGED = range(3)
-"""What the surrounding bytes say about a value, which has no checksum."""
+"""What the surrounding bytes say about a value, which has no checksum.
+
+These are plain numbers and no enum, because millions of records are packed with them, sorted and unpacked again.
+"""
 
 _LAYOUT = struct.Struct(">QIB?HQII?QQq??")
 
@@ -51,6 +56,11 @@ class Record(NamedTuple):
         """What all copies of it have in common."""
         return self.key, self.created, self.version, self.lease, self.crc
 
+    @property
+    def metadata(self) -> tuple[bytes, int, int, int]:
+        """What all copies of it have in common, even if the value of one is damaged."""
+        return self.key, self.created, self.version, self.lease
+
     def pack(self) -> bytes:
         """Encode it in a third of the memory."""
         return _LAYOUT.pack(*self[:-1]) + self.key
@@ -61,13 +71,15 @@ def unpack(packed: bytes) -> Record:
 
 
 def prefix_of(packed: bytes) -> bytes:
+    """Return the bytes of a packed record that hold its position."""
     return packed[:12]
 
 
 def find_records(records: list[bytes], first: int, end: int) -> list[Record]:
     """Return the sorted, packed records from one position up to but excluding another."""
-    start, stop = (bisect_left(records, max(0, one).to_bytes(12, "big")) for one in (first, end))
-    return [unpack(one) for one in records[start:stop]]
+    start = bisect_left(records, max(0, first).to_bytes(12, "big"))
+    stop = bisect_left(records, max(0, end).to_bytes(12, "big"))
+    return [unpack(packed) for packed in records[start:stop]]
 
 
 def fingerprint(key: bytes, crc: int) -> int:
@@ -83,6 +95,7 @@ class Ranges:
         self._lasts: list[int] = []
         for first, last in sorted(ranges):
             if self._lasts and first <= self._lasts[-1] + 1:
+                # The range overlaps or touches the previous one.
                 self._lasts[-1] = max(self._lasts[-1], last)
             elif first <= last:
                 self._firsts.append(first)
@@ -97,7 +110,9 @@ class Ranges:
     def last_absent(self, limit: int) -> int:
         """Return the highest number up to `limit` that is not in the set."""
         at = bisect_right(self._firsts, limit) - 1
-        return self._firsts[at] - 1 if at >= 0 and limit <= self._lasts[at] else limit
+        if at >= 0 and limit <= self._lasts[at]:
+            return self._firsts[at] - 1
+        return limit
 
     def gaps(self, first: int, last: int) -> Ranges:
         """Return the numbers from `first` to `last` that are not in the set."""
@@ -106,4 +121,9 @@ class Ranges:
 
     def whole_revisions(self) -> Ranges:
         """Return the revisions whose positions are all in this set of positions."""
-        return Ranges((-(-first >> SUB_BITS), (last + 1 >> SUB_BITS) - 1) for first, last in self)
+        revisions = []
+        for first, last in self:
+            rounded_up = -(-first >> SUB_BITS)
+            rounded_down = ((last + 1) >> SUB_BITS) - 1
+            revisions.append((rounded_up, rounded_down))
+        return Ranges(revisions)
