@@ -22,6 +22,7 @@ _CERTIFICATE_LINE = command("auth: {cert: /path/on/the/hosts/root.crt, key: /pat
 
 
 def accepts_common_name(facts: HostFacts) -> bool:
+    """Return whether etcd takes the common name of a client's certificate as that client's user."""
     uses_tls = any(url.startswith("https:") for url in facts.conf.client_urls)
     return uses_tls and is_true(facts.conf.get("client-cert-auth"))
 
@@ -32,11 +33,15 @@ def uses_password(facts: HostFacts, auth: EtcdAuth | None) -> bool:
 
 
 def _ignores_password(facts: HostFacts) -> bool:
+    """Return whether this etcd goes by the certificate of a client that sends a password too, as old releases do."""
     etcd = capabilities(facts.machine.etcd_version)
-    return accepts_common_name(facts) and etcd.supported and not etcd.prefers_password
+    if not etcd.supported:
+        return False  # Nothing is known about this version.
+    return accepts_common_name(facts) and not etcd.prefers_password
 
 
 def denial(facts: HostFacts, auth: EtcdAuth | None, error: str) -> Problem:
+    """Return the problem that explains why etcd has refused a request with this error."""
     if auth is None:
         return _no_credentials(facts, error)
     if auth.password_source and "authentication failed" in error:
@@ -88,7 +93,9 @@ def check_common_name(
 
 
 def check_certificate(facts: HostFacts, certificate: ClientCertificate) -> list[Problem]:
-    chain, path = certificate.chain, certificate.path
+    """Return the first reason why etcd would reject the client certificate that the inventory names."""
+    chain = certificate.chain
+    path = certificate.path
     now = facts.machine.time
     authorities = facts.certificates.certificates_in("trusted-ca-file")
     if not chain:
@@ -98,9 +105,12 @@ def check_certificate(facts: HostFacts, certificate: ClientCertificate) -> list[
     elif certificate.public_key.split() != public_pem(chain[0]).split():
         fault = f"{certificate.key_path} is not the key of {path}."
     elif not is_valid(chain[0], now):
-        if clock := check_clock(facts):
+        # If the host's clock is wrong, a new certificate would not help.
+        clock = check_clock(facts)
+        if clock:
             return clock
-        start, end = chain[0].not_valid_before_utc, chain[0].not_valid_after_utc
+        start = chain[0].not_valid_before_utc
+        end = chain[0].not_valid_after_utc
         fault = f"{path} is valid from {start:%Y-%m-%d} to {end:%Y-%m-%d}. The host's time is {now:%Y-%m-%d %H:%M} UTC."
     elif authorities and not trusted_by(chain, authorities):
         fault = f"{path} is not signed by a CA in {facts.conf.get('trusted-ca-file')}."

@@ -72,19 +72,29 @@ def has_alarm(facts: HostFacts, kind: str) -> bool:
 
     The status alone is not enough, because etcd 3.2 and 3.3 do not list alarms in it.
     """
-    errors = facts.api.status.errors if facts.api.status is not None else ()
-    db = facts.data.db if facts.data is not None else None
-    return any(kind in error for error in errors) or (db is not None and any(alarm.kind == kind for alarm in db.alarms))
+    status = facts.api.status
+    if status is not None and any(kind in error for error in status.errors):
+        return True
+    if facts.data is None or facts.data.db is None:
+        return False
+    return any(alarm.kind == kind for alarm in facts.data.db.alarms)
 
 
 def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
     """Return why the cluster forced from the survivor would refuse writes with this host as a member."""
     is_survivor = facts.name == survivor.name
-    quota, size, raised = configured_quota(facts), database_bytes(survivor), has_alarm(survivor, NOSPACE)
+    quota = configured_quota(facts)
+    size = database_bytes(survivor)
+    raised = has_alarm(survivor, NOSPACE)
     keeps_running = is_survivor and facts.api.is_healthy and not facts.forced
-    headroom = HEADROOM if raised or quota < configured_quota(survivor) else 0
-    if size + headroom < quota or (keeps_running and not raised):
+    # With too little room, a cleared alarm would return at once, and a joiner with a smaller quota would raise it for
+    # the whole cluster. Otherwise a database may stay as close to its quota as it was before the outage.
+    needs_headroom = raised or quota < configured_quota(survivor)
+    headroom = HEADROOM if needs_headroom else 0
+    if size + headroom < quota:
         return []
+    if keeps_running and not raised:
+        return []  # It is not restarted, and may be running with a larger quota than its files have.
     database = "The database" if is_survivor else f"The database of {survivor.name}"
     summary = f"{database} has {size} bytes, and the quota on this host is {quota}. "
     remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
@@ -101,16 +111,19 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
     if not facts.advisor.edits_settings:
         return describe_edit(facts, {QUOTA: str(quota)})
-    conf, start = facts.conf, "Raise the quota on this host. Do not restart etcd."
+    conf = facts.conf
+    start = "Raise the quota on this host. Do not restart etcd."
     if has_quota_flag(facts):
         return (
             f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
         )
-    key, found = conf.spell(QUOTA), conf.settings.get(QUOTA)
+    key = conf.spell(QUOTA)
+    setting = conf.settings.get(QUOTA)
+    # A ready-made command is safe only for a variable in a single file, which no other file can override.
     if is_single_file(conf) and key == variable_of(QUOTA):
         return f"{start}\n  sed -i --follow-symlinks -e '$a {key}={quota}' -e '/^{key}=/d' {conf.path}"
-    place = f"{found.path}, line {found.line}" if found else conf.path
-    reload = conf.source.needs_reload(found.path if found else conf.path)
+    place = f"{setting.path}, line {setting.line}" if setting else conf.path
+    reload = conf.source.needs_reload(setting.path if setting else conf.path)
     return lines(f"{start} Set {key} to {quota} in {place}.", "Then run:\n  systemctl daemon-reload" if reload else "")
 
 
@@ -120,19 +133,23 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     A joining member receives the survivor's whole database file, including its free pages.
     """
     uses = [Use("data", database_bytes(survivor), f"the data of {survivor.name}"), _NEW_WAL]
-    if (joiner.has_data or joiner.db_only_revision) and joiner.marker is None:  # otherwise the copy may exist already
+    needs_backup = joiner.has_data or joiner.db_only_revision
+    # With a marker, an earlier run may have made the backup. Counting it twice could keep that run from resuming.
+    if needs_backup and joiner.marker is None:
         uses.append(Use("backup", joiner.machine.data_used, "the backup of its own data"))
-    problems = [_nested_mount(joiner, path) for path in reversed(joiner.machine.mounted_within)]  # innermost first
+    problems = _check_no_nested_mounts(joiner)
     return problems + check_space(joiner, [*uses, *_moved_wal(joiner)])
 
 
 def check_room_for_bump(survivor: HostFacts, purpose: str = "a bumped copy of the data") -> list[Problem]:
     """Return why the survivor cannot keep a bumped copy of its data next to the old data and the backups."""
     used = survivor.machine.data_used
-    backups = database_bytes(survivor) + (0 if survivor.marker else used)  # an earlier run may have made the first
-    copy = 0 if bump_stage(survivor) else used + SEGMENT  # a new copy replaces a staged one
+    backups = database_bytes(survivor)  # This is the snapshot.
+    if not survivor.marker:  # Otherwise an earlier run may have backed up the data directory already.
+        backups += used
+    copy = 0 if bump_stage(survivor) else used + SEGMENT  # A new copy replaces a staged one.
     uses = [Use("data", copy, purpose), Use("backup", backups, "the backups")]
-    problems = [_nested_mount(survivor, path) for path in reversed(survivor.machine.mounted_within)]
+    problems = _check_no_nested_mounts(survivor)
     return problems + check_space(survivor, [*uses, *_moved_wal(survivor)])
 
 
@@ -144,11 +161,13 @@ def _moved_wal(facts: HostFacts) -> list[Use]:
 
 def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> list[Problem]:
     """Return why a host cannot move its data aside and run on a snapshot of this size. `is_staged`: it has the copy."""
-    problems = [_nested_mount(facts, path) for path in reversed(facts.machine.mounted_within)]
+    problems = _check_no_nested_mounts(facts)
     if not is_staged:
+        # With a marker, an earlier run may have uploaded the snapshot already.
         upload = Use("backup", 0 if facts.marker else size, "the copy of the snapshot")
         problems += check_space(facts, [Use("data", size, "the restored data"), _NEW_WAL, upload, *_moved_wal(facts)])
-    if size >= (quota := configured_quota(facts)):
+    quota = configured_quota(facts)
+    if size >= quota:
         summary = (
             f"The snapshot has {size} bytes, and the quota on this host is {quota}. "
             "The restored cluster would refuse writes."
@@ -156,6 +175,11 @@ def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> 
         remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
         problems.append(Problem("quota-too-small", facts.name, summary, remedy))
     return problems
+
+
+def _check_no_nested_mounts(facts: HostFacts) -> list[Problem]:
+    """Return the mounts that keep the data from being moved aside, innermost first, as they have to be unmounted."""
+    return [_nested_mount(facts, path) for path in reversed(facts.machine.mounted_within)]
 
 
 def _nested_mount(facts: HostFacts, path: str) -> Problem:
@@ -200,9 +224,14 @@ def _is_unrelated_mount(facts: HostFacts, path: str) -> bool:
 
     Such mounts are used for snapshots, because a pod can write nowhere else.
     """
-    data_dir, wal_dir = facts.conf.data_dir, f"{facts.conf.wal_dir}/"
-    has_etcd_files = f"{path}/".startswith((f"{data_dir}/member/", wal_dir)) or wal_dir.startswith(f"{path}/")
-    return path.startswith(f"{data_dir}/") and not has_etcd_files
+    data_dir = facts.conf.data_dir
+    wal_dir = f"{facts.conf.wal_dir}/"
+    mount = f"{path}/"
+    if mount.startswith((f"{data_dir}/member/", wal_dir)):
+        return False  # Unmounting it would take some of etcd's files away.
+    if wal_dir.startswith(mount):
+        return False  # The WAL is on it.
+    return path.startswith(f"{data_dir}/")
 
 
 def database_bytes(facts: HostFacts) -> int:
@@ -214,7 +243,8 @@ def database_bytes(facts: HostFacts) -> int:
 
 def quota_bytes(facts: HostFacts) -> int | None:
     """Return the member's quota; None if the limit is disabled."""
-    return None if (quota := configured_quota(facts)) == UNLIMITED_QUOTA else quota
+    quota = configured_quota(facts)
+    return None if quota == UNLIMITED_QUOTA else quota
 
 
 def has_large_database(facts: HostFacts) -> bool:
@@ -245,17 +275,28 @@ def _configured_flag(facts: HostFacts) -> str:
 
 def configured_quota(facts: HostFacts) -> int:
     """Return the quota in bytes at etcd's next start. If no file sets it, a flag of the running process counts."""
-    running = _QUOTA_FLAG.search(" ".join(word for process in facts.processes for word in process.argv))
-    return parse_quota(_configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else ""))
+    in_files = _configured_flag(facts) or facts.conf.get(QUOTA)  # A flag overrides the variable.
+    if in_files:
+        return parse_quota(in_files)
+    # The flag may come from a variable or a wrapper that was not read. The remedy would then ask for it forever.
+    words: list[str] = []
+    for process in facts.processes:
+        words += process.argv
+    flag = _QUOTA_FLAG.search(" ".join(words))
+    return parse_quota(flag[1] if flag else "")
 
 
 def running_quota(facts: HostFacts) -> int | None:
     """Return the quota that etcd was started with; None if it is stopped, or its process does not show its settings."""
-    shown = [one for one in facts.processes if one.setting(QUOTA) or one.data_dir]
-    return parse_quota(shown[0].setting(QUOTA)) if len(shown) == 1 else None
+    # A process that shows its data directory but no quota has the default. One that shows neither may read a YAML file.
+    showing = [process for process in facts.processes if process.setting(QUOTA) or process.data_dir]
+    if len(showing) != 1:
+        return None
+    return parse_quota(showing[0].setting(QUOTA))
 
 
 def is_out_of_space(facts: HostFacts) -> bool:
     """Return whether a member has the NOSPACE alarm, or will raise it at the next write."""
+    # A member that serves keeps the quota with which it started, even if its files have changed since.
     quota = running_quota(facts) if facts.api.is_healthy else configured_quota(facts)
     return has_alarm(facts, NOSPACE) or (quota is not None and database_bytes(facts) >= quota)

@@ -18,5 +18,8 @@ def check_clock(facts: HostFacts) -> list[Problem]:
 
 def clock_advice(*hosts: HostFacts) -> str:
     """Return which of these hosts' clocks to correct, given that they differ."""
-    wrong = (f"{one.headline} Correct it." for facts in hosts for one in check_clock(facts))
-    return "\n".join(wrong) or "Synchronize the two clocks."
+    advice = []
+    for facts in hosts:
+        advice += [f"{problem.headline} Correct it." for problem in check_clock(facts)]
+    # Two clocks can each be close enough to the control node's, and still be too far from each other.
+    return "\n".join(advice) or "Synchronize the two clocks."

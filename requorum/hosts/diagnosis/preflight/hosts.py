@@ -15,6 +15,7 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.values import PEER_URLS, is_true
+from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.tls.certificates import trust_mismatch
 from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
@@ -76,36 +77,50 @@ def check_host(
         fetches: The backups are sent to the control node.
     """
     survivor = "" if restores else survivor
-    will_start = facts.name == survivor and (assumed or facts.forced or not facts.api.is_healthy)
+    # Only the survivor is restarted on its present data: to force a new cluster, or to drop the force flag again.
+    needs_restart = assumed or facts.forced or not facts.api.is_healthy
+    will_start = facts.name == survivor and needs_restart
+    # A data directory such as `/` contains the backup directory too, which is not a second fault.
     problems = _check_not_system_directory(facts) or _check_backup_location(facts, backup)
     if facts.machine.uid != 0:
         problems.append(not_root(facts.name))
-    if not facts.version_unconfirmed:
+    if not facts.version_unconfirmed:  # Otherwise `check_image_version` does this, once the programs are extracted.
         problems += check_binaries(facts)
     problems += [*facts.advisor.obstacles(facts), *_check_no_strays(facts, will_start=will_start)]
     if will_start:
         problems += [*start_obstacles(facts), *check_user_access(facts, creates_wal=False, repairs=False)]
     elif not facts.unit.is_running:
+        # If the unit is running, the ports may be those of a crash-looping etcd whose process the survey has missed.
         problems += port_conflicts(facts)
     problems += _check_no_yaml_config(facts)
     if will_start:
         problems += check_data_directory(facts)
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
+        # Its name is written to the member lists. `check_joinable` checks the names of the other hosts.
         problems += _check_member_name(facts)
     problems += [*_check_access(facts), *check_programs(facts, fetches=fetches)]
-    return problems if restores else problems + check_backup_space(facts, may_have_tail=assumed)
+    if not restores:
+        problems += check_backup_space(facts, may_have_tail=assumed)
+    return problems
 
 
 def foreign_ports(facts: HostFacts) -> frozenset[int]:
     """Return etcd's ports that are in use, if etcd is down and other programs are known to have all of them.
 
-    Such a port says nothing about a fence. A pod is excepted, because its stop waits for the port to close.
+    Such a port says nothing about a fence.
     """
+    if facts.processes:
+        return frozenset()
+    if facts.unit.is_running and facts.unit.sub != "auto-restart":
+        return frozenset()  # etcd may be starting. In `auto-restart`, systemd only waits for the next attempt.
     taken = (facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports
-    foreign = {one.port for one in facts.machine.listeners if "etcd" not in one.program}
-    is_down = not facts.processes and (not facts.unit.is_running or facts.unit.sub == "auto-restart")
-    return frozenset(taken if is_down and taken <= foreign and not facts.advisor.is_run_by_kubelet else ())
+    foreign = {listener.port for listener in facts.machine.listeners if "etcd" not in listener.program}
+    if not taken <= foreign:
+        return frozenset()  # A listener that is not identified may be an etcd that the fence has missed.
+    if facts.advisor.is_run_by_kubelet:
+        return frozenset()  # The stop of a pod waits for the port to close, whoever has it.
+    return frozenset(taken)
 
 
 def check_can_back_up(facts: HostFacts, backup: PurePosixPath, *, fetches: bool) -> list[Problem]:
@@ -131,20 +146,20 @@ def _check_not_system_directory(facts: HostFacts) -> list[Problem]:
         ("data directory", "data-dir", facts.conf.data_dir, facts.machine.system_dirs_in_data),
         ("WAL directory", "wal-dir", facts.conf.own_wal_dir, facts.machine.system_dirs_in_wal),
     )
-    return [
-        Problem(
-            "data-dir-not-dedicated",
-            facts.name,
-            f"The {label} {path} is or contains {_abbreviate(needed)}, which must not be moved.",
-            f"Correct {facts.conf.locate(setting)}. If etcd's data is there, move it into a dedicated directory.",
-        )
-        for label, setting, path, needed in directories
-        if needed
-    ]
+    problems = []
+    for label, setting, path, system_dirs in directories:
+        if not system_dirs:
+            continue
+        summary = f"The {label} {path} is or contains {_abbreviate(system_dirs)}, which must not be moved."
+        remedy = f"Correct {facts.conf.locate(setting)}. If etcd's data is there, move it into a dedicated directory."
+        problems.append(Problem("data-dir-not-dedicated", facts.name, summary, remedy))
+    return problems
 
 
 def _check_backup_location(facts: HostFacts, backup: PurePosixPath) -> list[Problem]:
+    """Return a problem if the backup would be inside the data, and so be copied and moved aside with it."""
     parents = (path for path in (facts.conf.data_dir, facts.conf.wal_dir) if path and backup.is_relative_to(path))
+    # The host has resolved symlinks, which the paths alone do not show.
     parent = facts.machine.backup_inside or next(parents, "")
     if not parent:
         return []
@@ -153,10 +168,13 @@ def _check_backup_location(facts: HostFacts, backup: PurePosixPath) -> list[Prob
 
 
 def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
-    runtime, remedy = facts.unit.runtime, "Stop that process by hand."
+    """Return a problem for each etcd that runs outside its unit, where a fence would not stop it."""
+    runtime = facts.unit.runtime
+    remedy = "Stop that process by hand."
     launcher = launcher_of(facts.conf)
     owner = launcher.name if launcher else "the unit"
     start = launcher.start if launcher else f"systemctl start --no-block {runtime.short}"
+    # A start is advised only for a member that the recovery keeps. Any other has to stay stopped.
     if will_start or facts.api.is_healthy:
         remedy += f" Then check that {owner} can start etcd:\n  {start}"
     if facts.api.is_healthy:
@@ -176,8 +194,10 @@ def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
 def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd reads a YAML file that is not among its known settings, as in a static pod."""
     if facts.conf.launch is not None:
-        return []
-    places = [f"{p.config_file}, read by process {p.pid}" for p in facts.processes if p.config_file]
+        return []  # etcd's command was read, and with it any YAML file that it names.
+    places = [
+        f"{process.config_file}, read by process {process.pid}" for process in facts.processes if process.config_file
+    ]
     places += [f"set in {path}" for path in facts.unit.config_file]
     if not places:
         return []
@@ -193,7 +213,9 @@ def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
 
 
 def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
-    if places := manual_force_flags(facts):
+    """Return a problem if Requorum could not decide alone whether etcd's next start forces a new cluster."""
+    places = manual_force_flags(facts)
+    if places:
         summary = (
             f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
             "At its next start, etcd would remove every other member."
@@ -204,7 +226,11 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
         if not facts.advisor.edits_settings:
             remedy = describe_edit(facts, {FORCE_FLAG: None})
         return [Problem("forced-by-hand", facts.name, summary, remedy)]
-    if will_start and facts.conf.launch is None and facts.has_flag(FORCE_FLAG):  # a unit's flag is overridden
+    if not will_start:
+        return []  # A flag that is set to false matters only where Requorum has to force.
+    if facts.conf.launch is not None:
+        return []  # etcd's command is among the settings, so Requorum overrides the flag itself.
+    if facts.has_flag(FORCE_FLAG):
         return [
             Problem(
                 "force-flag-disabled",
@@ -218,7 +244,10 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
 
 
 def _check_settings(facts: HostFacts) -> list[Problem]:
-    conf, problems = facts.conf, []
+    """Return the settings that a recovery relies on, but that are missing, untrue or cannot be edited."""
+    conf = facts.conf
+    problems = []
+    # A WAL in an unknown place would be neither backed up nor moved aside.
     has_unread_flag = conf.launch is None and "-wal-dir" in facts.unit.exec_start
     if has_unread_flag or any(has_wal_elsewhere(facts, process) for process in facts.processes):
         summary = f"etcd writes its WAL to another directory than its settings specify: {conf.wal_dir}."
@@ -241,17 +270,20 @@ def _setting_missing(facts: HostFacts, setting: str, consequence: str = "") -> P
 
 def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     """Return a problem for each of the two hosts that advertises etcd's default peer URL, which is on localhost."""
-    return [
-        _setting_missing(facts, PEER_URLS, f" No other host can reach its default, {facts.conf.peer_urls[0]}.")
-        for facts in (joiner, survivor)
-        if facts.conf.peer_urls and not facts.conf.get(PEER_URLS)
-    ]
+    problems = []
+    for facts in (joiner, survivor):
+        has_default = facts.conf.peer_urls and not facts.conf.get(PEER_URLS)
+        if has_default:
+            consequence = f" No other host can reach its default, {facts.conf.peer_urls[0]}."
+            problems.append(_setting_missing(facts, PEER_URLS, consequence))
+    return problems
 
 
 def _check_member_name(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the member's name could not be written to `initial-cluster`, as when it needs quotes."""
     conf = facts.conf
     if not facts.advisor.edits_settings:
-        return []
+        return []  # Requorum writes no member list on this host.
     try:
         editable_paths(conf)
     except ConfigError:  # `_check_settings` reports that no name can be written
@@ -272,10 +304,13 @@ def _check_member_name(facts: HostFacts) -> list[Problem]:
 
 
 def _check_access(facts: HostFacts) -> list[Problem]:
-    machine, problems = facts.machine, []
+    machine = facts.machine
+    problems = []
+    # For any other user, `not-root` is the cause, and is reported already.
     if machine.uid == 0 and machine.unwritable:
         problems.append(_unwritable_problem(facts))
-    if cause := machine.inaccessible:
+    cause = machine.inaccessible
+    if cause:
         problems.append(Problem("data-inaccessible", facts.name, cause.summary, cause.remedy))
     return problems
 
@@ -322,7 +357,9 @@ def check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Problem
 def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], backup: PurePosixPath) -> list[Problem]:
     """Return a problem if hosts share the backup directory, so that their backups could be confused."""
     share = facts.machine.backup_remote
-    others = [f.name for f in backed_up if f.name != facts.name and share and f.machine.backup_remote == share]
+    if not share:
+        return []  # The directory is on a local disk.
+    others = [host.name for host in backed_up if host.name != facts.name and host.machine.backup_remote == share]
     if not others:
         return []
     return [
@@ -337,10 +374,14 @@ def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], ba
 
 def check_forceable(facts: HostFacts) -> list[Problem]:
     """Return a problem if the survivor's etcd would crash under `--force-new-cluster` (etcd issue 12285)."""
-    version, log = facts.machine.etcd_version, facts.on_disk.log if facts.on_disk else None
-    can = capabilities(version)
-    if log is None or not can.has_learners or can.forces_with_learner:
+    version = facts.machine.etcd_version
+    log = facts.on_disk.log if facts.on_disk else None
+    etcd = capabilities(version)
+    if not etcd.has_learners or etcd.forces_with_learner:
+        return []  # This version is from before learners, or has the fix.
+    if log is None:
         return []
+    # A forced start reads only the membership changes after the last snapshot.
     if not any(change.kind == "add-learner" and change.index > log.snapshot_index for change in log.conf_changes):
         return []
     return [
@@ -365,7 +406,11 @@ def consistent_index_notes(facts: HostFacts) -> list[str]:
 
 
 def check_binaries(facts: HostFacts) -> list[Problem]:
-    machine, name, advice, problems = facts.machine, facts.name, facts.advisor.program_advice(facts), []
+    """Return why the host's etcd or etcdctl cannot be used for a recovery."""
+    machine = facts.machine
+    name = facts.name
+    advice = facts.advisor.program_advice(facts)
+    problems = []
     if not machine.etcdctl_version:
         problems.append(
             Problem("etcdctl-missing", name, "etcdctl is not installed, or does not run.", advice.etcdctl_remedy)
@@ -374,8 +419,10 @@ def check_binaries(facts: HostFacts) -> list[Problem]:
         problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", advice.etcd_remedy))
     elif not capabilities(machine.etcd_version).supported:
         summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} and later 3.x versions."
+        # Installing etcdctl would not help, so that problem is left out.
         return [Problem("etcd-version-unsupported", name, summary, f"Follow {ETCD_GUIDE}.")]
     elif facts.enables_v2 and facts.v2.there and not facts.v2.supports_v2:
+        # The v2 data could not be backed up.
         summary = "etcd serves the v2 API, but the etcdctl on this host does not support it."
         problems.append(Problem("etcdctl-lacks-v2", name, summary, advice.v2_etcdctl_remedy))
     return problems
@@ -416,25 +463,37 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool, re
         joins: Whether this host will join the survivor.
         restores: Whether a snapshot will be restored on this host.
     """
-    problems, version = check_binaries(read), read.machine.etcd_version
+    # Each check relies on those before it, so only the first that fails is reported.
+    problems = check_binaries(read)
     if not problems and restores:
         problems = check_etcdutl(read)
-    if not problems and read.name == survivor.name and version != survivor.machine.etcd_version:
+    if not problems and read.name == survivor.name:
+        problems = _check_as_planned(read, survivor)
+    if not problems and joins:
+        problems = _check_same_release(read, survivor)
+    if not problems:
+        return []
+    note = host_binary_note(read)
+    if note:  # The version that was judged may not be that of the image.
+        problems[-1] = replace(problems[-1], remedy=f"{problems[-1].remedy}\n{note}")
+    return problems
+
+
+def _check_as_planned(read: HostFacts, surveyed: HostFacts) -> list[Problem]:
+    """Return a problem if the programs in the survivor's image are not those that the plan assumed."""
+    version = read.machine.etcd_version
+    if version != surveyed.machine.etcd_version:
         summary = (
             f"etcd is {version}. The recovery was planned before this version was known. No etcd has been stopped."
         )
-        problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
-    elif not problems and read.name == survivor.name and can_bump(survivor) and not can_bump(read):
+    elif can_bump(surveyed) and not can_bump(read):
         summary = (
             f"The recovery was planned before the programs in the image {read.image} could be run. "
             "They lack the restore tool that the plan assumed. No etcd has been stopped."
         )
-        problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
-    if joins and not problems:
-        problems = _check_same_release(read, survivor)
-    if problems and (note := host_binary_note(read)):
-        problems[-1] = replace(problems[-1], remedy=f"{problems[-1].remedy}\n{note}")
-    return problems
+    else:
+        return []
+    return [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
 
 
 def manual_force_flags(facts: HostFacts) -> list[str]:
@@ -456,7 +515,8 @@ def force_flags(facts: HostFacts) -> list[str]:
 
 def check_not_forced(facts: HostFacts) -> list[Problem]:
     """Return a problem if a file or a running process still has `--force-new-cluster` enabled."""
-    if not (places := force_flags(facts)):
+    places = force_flags(facts)
+    if not places:
         return []
     summary = f"A new cluster is still being forced: {', '.join(places)}."
     remedy = "Remove any such setting that is not Requorum's. Then run the same command again."
@@ -464,9 +524,11 @@ def check_not_forced(facts: HostFacts) -> list[Problem]:
 
 
 def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
-    return [f"in {path}" for path in facts.unit.forces] + [
-        f"{process.force_setting} in the running process {process.pid}" for process in processes if process.forced
-    ]
+    places = [f"in {path}" for path in facts.unit.forces]
+    for process in processes:
+        if process.forced:
+            places.append(f"{process.force_setting} in the running process {process.pid}")
+    return places
 
 
 def check_joinable(
@@ -486,23 +548,30 @@ def check_joinable(
         made: The kinds of certificate that will be issued for it before it joins.
         is_alone: It is restored as the only member, so no other host has to reach it.
     """
-    name, conf = joiner.name, joiner.conf
+    name = joiner.name
+    conf = joiner.conf
     problems = [*certificate_problems, *_check_member_name(joiner)]
     if not is_alone:
+        # In a restore, the two can be the same host, whose problem is listed once.
         problems += dict.fromkeys(_check_own_peer_url(joiner, survivor))
+    # A peer certificate that is about to be replaced does not have to fit.
     if "peer" not in made:
         problems += trust_mismatch(joiner.certificates, name, survivor.certificates, survivor.name)
     problems += check_not_masked(joiner)
+    # `check_image_version` compares the versions that are not known yet.
     if not joiner.version_unconfirmed and not survivor.version_unconfirmed:
         problems += _check_same_release(joiner, survivor)
     if conf.name == survivor.conf.name and name != survivor.name:
         summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
         problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
-    if abs(skew := joiner.machine.seconds_ahead_of(survivor.machine)) > MAX_CLOCK_SKEW_SECONDS:
+    skew = joiner.machine.seconds_ahead_of(survivor.machine)
+    if abs(skew) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
         problems.append(Problem("clock-skew", name, summary, clock_advice(joiner, survivor)))
-    if not joiner.machine.data_exists and (away := joiner.machine.dangling_link):
-        summary = f"The data directory {conf.data_dir} does not exist, because a symlink has no target: {away}."
+    # A missing data directory is simply created, unless a symlink shows that its disk may not be mounted.
+    link = joiner.machine.dangling_link
+    if link and not joiner.machine.data_exists:
+        summary = f"The data directory {conf.data_dir} does not exist, because a symlink has no target: {link}."
         remedy = "Mount the disk that the symlink leads to, or create its target, owned by etcd's user."
         problems.append(Problem("data-dir-missing", name, summary, remedy))
     return problems + _check_no_unrelated_files(joiner)
@@ -510,16 +579,21 @@ def check_joinable(
 
 def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -> list[Problem]:
     """Return why a joining host's etcd could not use the data that it keeps, or could not store the survivor's."""
-    if keeps_data:
-        problems = [] if joiner.machine.provisions.is_data_usable else check_ownership(joiner)
-    else:
+    if not keeps_data:
         problems = check_capacity(joiner, survivor)
+    elif joiner.machine.provisions.is_data_usable:
+        problems = []  # etcd's user has access, for example through a group, so the owner does not matter.
+    else:
+        problems = check_ownership(joiner)
     return problems + check_user_access(joiner, creates_wal=not keeps_data)
 
 
 def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
-    own, wanted = joiner.machine.etcd_version, survivor.machine.etcd_version
-    if not own or not wanted or release_of(own) == release_of(wanted):  # `check_binaries` reports a missing etcd
+    own = joiner.machine.etcd_version
+    wanted = survivor.machine.etcd_version
+    if not own or not wanted:
+        return []  # `check_binaries` reports a missing etcd.
+    if release_of(own) == release_of(wanted):
         return []
     summary = f"etcd is {own} here and {wanted} on {survivor.name}."
     release = f"etcd {shown(release_of(wanted))}"
@@ -532,8 +606,12 @@ def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:
     """Return a problem if a joining host's emptied WAL directory seems not to be etcd's. etcd replaces all of it."""
     machine = facts.machine
     unrelated = [name for name in machine.wal_entries if not _WAL_ENTRY.fullmatch(name)]
-    if not unrelated or machine.data_has_wal or machine.system_dirs_in_wal:
+    if not unrelated:
         return []
+    if machine.data_has_wal:
+        return []  # The WAL shows that it is etcd's directory, so the other files can be moved aside with it.
+    if machine.system_dirs_in_wal:
+        return []  # `_check_not_system_directory` reports that.
     summary = f"The WAL directory {facts.conf.wal_dir} contains no etcd data, but it has other files: {_abbreviate(unrelated)}."
     remedy = f"If it is not etcd's directory, correct {facts.conf.locate('wal-dir')}. Otherwise move those files away."
     return [Problem("data-dir-not-dedicated", facts.name, summary, remedy)]
@@ -550,6 +628,12 @@ def is_added(joiner: HostFacts, survivor: HostFacts, removals: Collection[Member
 
     etcd adds no further member while there is an unpromoted learner or, before 3.4, a voter that has not started.
     """
-    listed = survivor.api.members.members if survivor.api.members else survivor.data.members if survivor.data else ()
-    remaining = {url for m in listed if m.id not in {r.id for r in removals} for url in m.peer_urls}
-    return bool(remaining & set(joiner.conf.peer_urls))
+    if survivor.api.members:
+        listed: Sequence[Member | DbMember] = survivor.api.members.members
+    elif survivor.data:
+        listed = survivor.data.members
+    else:
+        return False
+    removed_ids = {member.id for member in removals}
+    own_urls = set(joiner.conf.peer_urls)
+    return any(own_urls.intersection(member.peer_urls) for member in listed if member.id not in removed_ids)

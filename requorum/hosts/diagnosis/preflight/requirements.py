@@ -38,7 +38,8 @@ def check_sandbox(facts: HostFacts, purpose: str) -> list[Problem]:
     """Return why a sandbox etcd cannot run on a host. `purpose` completes the words "the sandbox etcd that"."""
     use = f"They isolate the sandbox etcd that {purpose}."
     problems = _check_installed(facts, _SANDBOX, use)
-    if error := facts.machine.provisions.sandbox_error:
+    error = facts.machine.provisions.sandbox_error
+    if error:
         summary = f"The sandbox etcd that {purpose} cannot be isolated: {error}"
         remedy = (
             "It needs the directory /mnt, and network and mount namespaces. This command must succeed as root:\n"
@@ -55,9 +56,9 @@ def _check_installed(facts: HostFacts, programs: Iterable[str], purpose: str, al
     packages = " and ".join(dict.fromkeys(PACKAGE_OF[program] for program in missing))
     summary = f"These commands are not installed: {', '.join(missing)}. {purpose}"
     remedy = f"Install {packages}.{alternative}"
-    return [
-        Problem("sandbox-tools-missing" if programs == _SANDBOX else "programs-missing", facts.name, summary, remedy)
-    ]
+    if programs == _SANDBOX:
+        return [Problem("sandbox-tools-missing", facts.name, summary, remedy)]
+    return [Problem("programs-missing", facts.name, summary, remedy)]
 
 
 def new_owner_of(facts: HostFacts) -> str:
@@ -70,26 +71,39 @@ def denied_directories(facts: HostFacts, *, creates_wal: bool) -> list[Denied]:
     """Return the directories that etcd's user cannot use. `creates_wal`: etcd will start without data."""
     denied = list(facts.machine.provisions.denied)
     user, groups = facts.advisor.container_user(facts)
-    for one in facts.machine.provisions.root_owned if user else ():
-        needed = stat.S_IRWXG if one.group in groups else stat.S_IRWXO
-        if one.mode & needed != needed:
-            denied.append(one.directory)
-    return [one for one in denied if creates_wal or one.kind != "wal-parent"]
+    if user:
+        # The survey has not tried access as a container's user, so the group and the mode have to decide.
+        for owned in facts.machine.provisions.root_owned:
+            needed = stat.S_IRWXG if owned.group in groups else stat.S_IRWXO
+            if owned.mode & needed != needed:
+                denied.append(owned.directory)
+    if creates_wal:
+        return denied
+    # etcd writes to the parent of the WAL directory only when it creates a new WAL.
+    return [directory for directory in denied if directory.kind != "wal-parent"]
 
 
 def check_user_access(facts: HostFacts, *, creates_wal: bool, repairs: bool = True) -> list[Problem]:
     """Return why etcd's user cannot reach its directories. With `repairs`, it is given those that only etcd uses."""
-    if user := facts.machine.provisions.unknown_user:
+    user = facts.machine.provisions.unknown_user
+    if user:
         definition = facts.unit.runtime.unit if facts.advisor.edits_settings else facts.conf.place
         summary = f"{definition} runs etcd as the user {user}, who does not exist."
         remedy = f"Create the user:\n  useradd --system --shell /sbin/nologin {shlex.quote(user)}"
         return [Problem("etcd-user-missing", facts.name, summary, remedy)]
-    parents = [one for one in denied_directories(facts, creates_wal=creates_wal) if one.kind != "own"]
-    return [_access_problem(facts, one) for one in parents if not (repairs and one.is_dedicated)]
+    problems = []
+    for directory in denied_directories(facts, creates_wal=creates_wal):
+        if directory.kind == "own":
+            continue  # The data and WAL directories are judged by `check_ownership`, or given to the user.
+        if repairs and directory.is_dedicated:
+            continue  # Nothing else uses it, so the run can safely change its owner.
+        problems.append(_access_problem(facts, directory))
+    return problems
 
 
 def _access_problem(facts: HostFacts, denied: Denied) -> Problem:
-    user, conf = new_owner_of(facts), facts.conf
+    user = new_owner_of(facts)
+    conf = facts.conf
     if denied.kind == "parent":
         summary = f"The user {user} cannot enter {denied.path}, so etcd cannot reach its data."
         remedy = f"Allow that, for example with:\n  chmod a+x {shlex.quote(denied.path)}"
@@ -109,11 +123,18 @@ def restore_tool_version(facts: HostFacts) -> str:
     this is checked once its programs are extracted, before anything is stopped.
     """
     machine = facts.machine
-    can = capabilities(machine.etcd_version)
-    utility = machine.etcdutl_version or (machine.etcd_version if machine.tools_assumed else "")
-    if can.needs_etcdutl:  # that of an older release does not know the storage format
-        return utility if release_of(utility) >= release_of(machine.etcd_version) else ""
-    return (utility if can.has_etcdutl else "") or machine.etcdctl_version
+    etcd = capabilities(machine.etcd_version)
+    etcdutl_version = machine.etcdutl_version
+    if not etcdutl_version and machine.tools_assumed:
+        etcdutl_version = machine.etcd_version
+    if etcd.needs_etcdutl:
+        if release_of(etcdutl_version) < release_of(machine.etcd_version):
+            return ""  # The etcdutl of an older release does not know the storage format.
+        return etcdutl_version
+    # If this release has no etcdutl, one that is installed belongs to another release.
+    if etcd.has_etcdutl and etcdutl_version:
+        return etcdutl_version
+    return machine.etcdctl_version
 
 
 def check_etcdutl(facts: HostFacts) -> list[Problem]:
@@ -121,9 +142,9 @@ def check_etcdutl(facts: HostFacts) -> list[Problem]:
     machine = facts.machine
     if not capabilities(machine.etcd_version).needs_etcdutl or restore_tool_version(facts):
         return []
-    found = facts.advisor.program_advice(facts).absence
+    fault = facts.advisor.program_advice(facts).absence
     if machine.etcdutl_version:
-        found = f"has the older version {machine.etcdutl_version}"
-    summary = f"etcdutl {found}. etcd {machine.etcd_version} needs its etcdutl to restore a snapshot."
+        fault = f"has the older version {machine.etcdutl_version}"
+    summary = f"etcdutl {fault}. etcd {machine.etcd_version} needs its etcdutl to restore a snapshot."
     remedy = f"Install the etcdutl of etcd {machine.etcd_version} on the host, for example as /usr/local/bin/etcdutl."
     return [Problem("etcdutl-missing", facts.name, summary, remedy)]

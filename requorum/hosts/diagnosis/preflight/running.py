@@ -53,14 +53,21 @@ def check_process(facts: HostFacts, *, may_restart: bool) -> list[Problem]:
     if running is None:
         return []
     restart = _RESTART if may_restart and _is_restart_safe(facts) else _NO_RESTART
+    # These two causes come first, because they also make the client URLs fail.
     if running.is_at_file_limit:
         return [_file_limit_problem(facts, running, restart)]
-    if outdated := check_files_loaded(facts):
+    outdated = check_files_loaded(facts)
+    if outdated:
         return outdated
-    is_listening = bool(facts.conf.client_ports & facts.machine.ports) and not facts.hung_process
-    if is_in_quorum(facts) or (is_listening and running.is_client_port_closed):
+    if is_in_quorum(facts):
         return [_client_url_problem(facts, running)]
-    return [] if running.has_quorum else _check_proxy(facts, running, restart)
+    # Even without a quorum, an etcd that listens and does not hang accepts connections, unless something blocks them.
+    is_listening = bool(facts.conf.client_ports & facts.machine.ports) and not facts.hung_process
+    if is_listening and running.is_client_port_closed:
+        return [_client_url_problem(facts, running)]
+    if running.has_quorum:
+        return []  # It reaches its peers, so a proxy is not in its way.
+    return _check_proxy(facts, running, restart)
 
 
 def find_outdated_kinds(facts: HostFacts) -> tuple[str, ...]:
@@ -180,6 +187,7 @@ def _check_proxy(facts: HostFacts, running: RunningEtcd, restart: str) -> list[P
     settings: dict[str, str] = {}
     for link in facts.links:
         variable = f"{urlsplit(link.url).scheme}_proxy"
+        # Go prefers the variable in upper case.
         if variable.upper() in environment:
             variable = variable.upper()
         if variable in environment and not _is_exempt(link.url, exemptions):
@@ -204,12 +212,12 @@ def _is_exempt(url: str, exemptions: Sequence[str]) -> bool:
     """Return whether an entry of NO_PROXY covers a URL. It can be a domain, an address, a network or `*`."""
     host = host_of(url)
     if host in THIS_MACHINE:
-        return True
+        return True  # Go uses no proxy for the local host.
     for exemption in exemptions:
         entry = exemption.strip().lower().removesuffix(f":{urlsplit(url).port}").strip("[]")
         try:
             is_covered = ipaddress.ip_address(host) in ipaddress.ip_network(entry, strict=False)
-        except ValueError:
+        except ValueError:  # The host or the entry is a name.
             is_covered = entry in ("*", host) or host.endswith(f".{entry.lstrip('*.')}")
         if is_covered:
             return True
@@ -217,7 +225,8 @@ def _is_exempt(url: str, exemptions: Sequence[str]) -> bool:
 
 
 def _describe_status(facts: HostFacts) -> str:
-    if shown := describe_quorum_of(facts):
+    shown = describe_quorum_of(facts)
+    if shown:
         return shown
     if facts.hung_process:
         return "It hangs. Something may be freezing it, or blocking its log output."
@@ -233,6 +242,7 @@ def _list_ruled_out(members: Sequence[HostFacts]) -> list[str]:
     if all(facts.certificates.files for facts in members):
         causes.append("expired certificates")
     if all(facts.running and facts.running.file_limit for facts in members):
+        # A known limit shows that the process could be inspected, which includes its environment.
         causes += ["the limit on open files", "a proxy in etcd's environment"]
     if {link.outcome for facts in members for link in facts.links} == {Outcome.ANSWERED}:
         causes.append("a closed peer port")
@@ -247,7 +257,8 @@ def _describe_process(facts: HostFacts) -> str:
     if facts.running and facts.running.environment:
         variables = ", ".join(f"{name}={value}" for name, value in facts.running.environment.items())
         sentences.append(f"Its environment has {variables}.")
-    if changed := _find_changed_settings(facts):
+    changed = _find_changed_settings(facts)
+    if changed:
         sentences.append(f"It was started with other values than its configuration has now for: {', '.join(changed)}.")
     return " ".join(sentences)
 
@@ -260,6 +271,7 @@ def quote_errors(facts: HostFacts) -> str:
 
 
 def _find_changed_settings(facts: HostFacts) -> list[str]:
+    """Return the settings that a restart would change. One that the process does not show cannot be compared."""
     changed = set()
     for process in facts.processes:
         changed |= {name for name in HARMLESS_SETTINGS if process.setting(name) not in ("", facts.conf.get(name))}
@@ -267,20 +279,36 @@ def _find_changed_settings(facts: HostFacts) -> list[str]:
 
 
 def _is_restart_safe(facts: HostFacts) -> bool:
-    return facts.data is not None and would_restart_unchanged(facts)
+    if facts.data is None:
+        return False  # Nothing shows that it has data to come back with.
+    return would_restart_unchanged(facts)
 
 
 def would_restart_unchanged(facts: HostFacts) -> bool:
     """Return whether etcd would come back as the same member, with the same data. A healthy member's data is not read."""
-    if facts.forced or facts.unit.forced or facts.unit.forces or facts.unit.fenced or facts.unit.masked:
-        return False
-    if any(process.only_open or not process.uses_data_of(facts.conf) for process in facts.processes):
-        return False
+    unit = facts.unit
+    if unit.forced or unit.forces:
+        return False  # The next start would force a new cluster, and remove every other member.
+    if facts.forced:
+        return False  # Whatever forced the running process may force the next one too.
+    if unit.fenced or unit.masked:
+        return False  # It would stop, and not start again.
+    for process in facts.processes:
+        if process.only_open:
+            return False  # Its files were deleted or moved, and the process may hold their only copy.
+        if not process.uses_data_of(facts.conf):
+            return False  # It would come back on another data directory.
+    if facts.move:
+        return False  # The host no longer has the member's address.
     data = facts.data
-    if facts.move or (data and (data.crash or (data.error and not data.busy))):
-        return False
-    advisor = facts.advisor
-    return not (down_reasons(facts) or advisor.restart_obstacles(facts) or advisor.stray_processes(facts))
+    if data and data.crash:
+        return False  # etcd would crash on this data.
+    if data and data.error and not data.busy:
+        return False  # The data may be damaged. If etcd only kept writing while it was read, it is not.
+    if down_reasons(facts) or facts.advisor.restart_obstacles(facts):
+        return False  # The start would fail, for a reason that may have arisen since the last one.
+    # Restarting the unit would not stop a process outside it, but start a second etcd.
+    return not facts.advisor.stray_processes(facts)
 
 
 def _advise_restart(facts: HostFacts) -> str:

@@ -13,38 +13,42 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
     """Return the problems of hosts whose runtime is not the `declared` one, is not the only one, or hides the data."""
     problems = []
     for facts in reached:
-        runtime, name, evidence = facts.unit.runtime, facts.advisor.name, facts.advisor.evidence(facts)
-        if runtime.manifest_missing:
-            # A host without data can only rejoin, and `check_host` reports this before it does.
-            if facts.has_data and not facts.processes:
-                problems += facts.advisor.obstacles(facts)
-            continue
-        problems += facts.advisor.volume_problems(facts)
-        if declared not in ("auto", name):
-            problems.append(
-                Problem(
-                    "runtime-mismatch",
-                    facts.name,
-                    f"The inventory sets etcd.runtime to {declared}, but etcd runs as a {name}: {evidence}.",
-                    "Set `runtime: auto` in the inventory, or fix what makes the host look like another runtime.",
-                )
-            )
-        problems += [
-            Problem(
-                "runtime-duplicate",
-                facts.name,
-                f"etcd runs as a {name} ({evidence}), but {other} is also active or enabled.",
-                f"A host must have only one etcd. Remove the one that does not run your cluster. If that is {other}, run:\n"
-                f"  systemctl disable --now {other} && systemctl mask {other}",
-            )
-            for other in runtime.other_units
-        ]
+        problems += _check_runtime(facts, declared)
     return problems + duplicate_manifests(reached)
+
+
+def _check_runtime(facts: HostFacts, declared: str) -> list[Problem]:
+    if facts.unit.runtime.manifest_missing:
+        # Without its manifest, the host looks like another runtime, so the checks below would mislead.
+        if not facts.has_data:
+            return []  # It can only rejoin, and `check_host` reports the manifest before it does.
+        if facts.processes:
+            return []  # etcd still runs. `check_host` reports the manifest if this host has to be changed.
+        return list(facts.advisor.obstacles(facts))
+    name = facts.advisor.name
+    evidence = facts.advisor.evidence(facts)
+    problems = list(facts.advisor.volume_problems(facts))
+    if declared not in ("auto", name):
+        summary = f"The inventory sets etcd.runtime to {declared}, but etcd runs as a {name}: {evidence}."
+        remedy = "Set `runtime: auto` in the inventory, or fix what makes the host look like another runtime."
+        problems.append(Problem("runtime-mismatch", facts.name, summary, remedy))
+    # A fence holds only one runtime, so another unit could start etcd in the middle of a recovery.
+    for other in facts.unit.runtime.other_units:
+        summary = f"etcd runs as a {name} ({evidence}), but {other} is also active or enabled."
+        remedy = (
+            f"A host must have only one etcd. Remove the one that does not run your cluster. If that is {other}, run:\n"
+            f"  systemctl disable --now {other} && systemctl mask {other}"
+        )
+        problems.append(Problem("runtime-duplicate", facts.name, summary, remedy))
+    return problems
 
 
 def duplicate_manifests(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the problems of hosts that define etcd twice, so that it could be neither stopped nor started."""
-    return [problem for facts in reached for problem in facts.advisor.duplicates(facts)]
+    problems: list[Problem] = []
+    for facts in reached:
+        problems += facts.advisor.duplicates(facts)
+    return problems
 
 
 def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[str]:
@@ -52,13 +56,18 @@ def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[s
 
     A list that lacks members is normal, because kubeadm writes it once. With the state `existing` it is also harmless.
     """
-    conf, urls = facts.conf, {url for member in members for url in member.peer_urls}
+    conf = facts.conf
+    urls: set[str] = set()
+    entries = []
+    for member in members:
+        urls.update(member.peer_urls)
+        entries += [f"{member.name}={url}" for url in member.peer_urls]
     faults = [f"lists {name}, which is not a member" for name, url in conf.initial_cluster if url not in urls]
     if conf.get("initial-cluster-state") != "existing":
         faults.append("makes etcd bootstrap an empty cluster if it ever starts without its data")
     if not faults:
         return []
-    listed = ",".join(f"{member.name}={url}" for member in members for url in member.peer_urls)
+    listed = ",".join(entries)
     return [
         f"{facts.name}: {conf.path} {' and '.join(faults)}. It was not edited, because that restarts a healthy member. "
         f"At a quiet time, set {conf.spell('initial-cluster')}={listed} and "
@@ -74,6 +83,14 @@ def pending_probes(reached: Sequence[HostFacts]) -> list[str]:
 
 def needs_restart_on_abort(facts: HostFacts) -> bool:
     """Return whether an abort must stop this pod to restore the probe that a quorum recovery removed, and then start it."""
+    if not facts.unit.probe_removed:
+        return False
     marker = facts.marker
-    was_running = marker is not None and marker.forces and marker.found is not None and marker.found.starts
-    return was_running and not facts.api.is_healthy and facts.unit.probe_removed and facts.unit.runtime.runs_at_boot
+    if marker is None or not marker.forces:
+        return False  # No quorum recovery has removed the probe.
+    if marker.found is None or not marker.found.starts:
+        return False  # An abort starts only an etcd that was running on its data before the recovery.
+    if facts.api.is_healthy:
+        return False  # Stopping a member that serves could cost the cluster its quorum.
+    # If the manifest is out of the kubelet's directory, the pod is stopped already.
+    return facts.unit.runtime.runs_at_boot

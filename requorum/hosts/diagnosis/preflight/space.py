@@ -68,12 +68,14 @@ def _find_places(facts: HostFacts) -> dict[str, Place]:
     if wal_disk is None or provisions.is_same_disk("wal", "data"):
         return {"data": data}
     wal = Place(facts.name, f"The WAL directory {facts.conf.wal_dir}", wal_disk.room, _LEAVE_ETCD_FILES)
+    # Likewise, `wal_used` is etcd's own share only if the directory has nothing else.
     if all(name.endswith((".wal", ".tmp")) for name in machine.wal_entries):
         wal = _with_other_files(wal, provisions.wal_used)
     return {"data": data, "wal": wal}
 
 
 def _with_other_files(place: Place, etcd_bytes: int) -> Place:
+    """Add how much of a file system is taken by files that are not etcd's, which the operator may be able to remove."""
     if place.room.used is None:
         return place
     return replace(place, other_files=max(0, place.room.used - etcd_bytes))

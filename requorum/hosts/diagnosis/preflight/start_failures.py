@@ -25,14 +25,25 @@ _ACCEPTS_NEWER = "next-cluster-version-compatible"
 
 def in_start_order(hosts: Iterable[HostFacts]) -> list[HostFacts]:
     """Return the hosts with the most up-to-date WAL first and, among equals, the easiest to start."""
-    by_ease = sorted(hosts, key=lambda f: (f.unit.fenced, f.unit.masked))
-    return sorted(by_ease, key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
+    by_ease = sorted(hosts, key=lambda facts: (facts.unit.fenced, facts.unit.masked))
+    return sorted(by_ease, key=_last_entry, reverse=True)
+
+
+def _last_entry(facts: HostFacts) -> tuple[int, int]:
+    """Return the term and the index at which the WAL ends, which is how Raft compares members in an election."""
+    if facts.data is None:
+        return (0, 0)
+    return facts.data.last or (0, 0)
 
 
 def lacks_usable_data(facts: HostFacts) -> bool:
     """Return whether no acknowledged write can be read here: the data is gone, damaged, or new from an empty start."""
     data = facts.data
-    return data is None or data.empty or data.unwritten or bool(data.error)
+    if data is None or data.empty:
+        return True
+    if data.unwritten:
+        return True  # etcd creates such a WAL, with the old IDs, if it starts after its data was lost.
+    return bool(data.error)
 
 
 def describe_unusable_data(facts: HostFacts) -> str:
@@ -41,6 +52,7 @@ def describe_unusable_data(facts: HostFacts) -> str:
         if "member" not in facts.machine.data_entries:
             return _with_other_data(GONE, facts)
         no_wal = f"its data has no WAL ({facts.conf.wal_dir})"
+        # If there is other data nearby, the WAL may only be misplaced, so the data is not called unusable.
         return _with_other_data(no_wal, facts) if describe_other_data(facts) else f"{no_wal} and is unusable"
     if facts.data.unwritten:
         return _with_other_data("its WAL contains no writes, as when etcd starts with an empty data directory", facts)
@@ -68,11 +80,15 @@ def check_not_masked(facts: HostFacts) -> list[Problem]:
 
 def port_conflicts(facts: HostFacts) -> list[Problem]:
     taken = sorted((facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports)
-    if facts.processes or not taken:
+    if facts.processes:
+        return []  # The ports may be etcd's own.
+    if not taken:
         return []
     summary = f"Another process listens on port {' and '.join(map(str, taken))}."
-    holders = (one for one in facts.machine.listeners if one.port in taken)
-    summary += "".join(f" Process {one.pid} ({one.program}) has port {one.port}." for one in holders)
+    holders = (listener for listener in facts.machine.listeners if listener.port in taken)
+    summary += "".join(
+        f" Process {listener.pid} ({listener.program}) has port {listener.port}." for listener in holders
+    )
     return [Problem("port-in-use", facts.name, summary, "Find that process and stop it:\n  ss -ltnp")]
 
 
@@ -92,11 +108,16 @@ def start_obstacles(facts: HostFacts) -> list[Problem]:
 
 def check_not_older_than_data(facts: HostFacts) -> list[Problem]:
     """Return a problem if a newer minor release has written the data, as after an upgrade that was rolled back."""
-    version, db = facts.machine.etcd_version, facts.data.db if facts.data else None
-    own, needed = release_of(version), release_of(db.cluster_version if db else "")
-    accepts_newer = facts.conf.get(_ACCEPTS_NEWER) or facts.has_flag(_ACCEPTS_NEWER)
-    if not own or own >= needed or facts.version_unconfirmed or accepts_newer:
+    version = facts.machine.etcd_version
+    db = facts.data.db if facts.data else None
+    own = release_of(version)
+    needed = release_of(db.cluster_version if db else "")
+    if not own or facts.version_unconfirmed:
+        return []  # The version that will run is not known. That of the host's binary says nothing about an image.
+    if own >= needed:
         return []
+    if facts.conf.get(_ACCEPTS_NEWER) or facts.has_flag(_ACCEPTS_NEWER):
+        return []  # The operator has downgraded on purpose.
     summary = f"etcd is {version}, but its data was written by etcd {shown(needed)}. An older release cannot use it."
     wanted = f"etcd {shown(needed)}"
     remedy = f"Replace {facts.image} with an image of {wanted}" if facts.image else f"Install {wanted} on this host"
@@ -105,29 +126,37 @@ def check_not_older_than_data(facts: HostFacts) -> list[Problem]:
 
 def check_ownership(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd's user cannot use the data that the host has."""
-    loaded, path = facts.unit.load == "loaded", facts.machine.wrong_owner
-    runs_as_root = facts.unit.runtime.manifest_missing or (loaded and facts.unit.user in ("", "root"))
-    if not path or runs_as_root:
+    path = facts.machine.wrong_owner
+    if not path:
         return []
+    if facts.unit.runtime.manifest_missing:
+        return []  # etcd belongs in a static pod here, which runs as root whatever user the unit names.
+    # A unit that is masked or missing shows no user, which must not be taken for root.
+    is_loaded = facts.unit.load == "loaded"
     user = facts.unit.user
-    path += f" ({facts.machine.wrong_access})" if facts.machine.wrong_access else ""
-    summary = (
-        f"{path} is not owned, readable and writable by {user}."
-        if loaded
-        else f"The owner of {path} cannot read and write it."
-    )
+    if is_loaded and user in ("", "root"):
+        return []  # root can use the files of any owner.
+    if facts.machine.wrong_access:
+        path += f" ({facts.machine.wrong_access})"
+    if is_loaded:
+        summary = f"{path} is not owned, readable and writable by {user}."
+    else:
+        summary = f"The owner of {path} cannot read and write it."
     return [Problem("data-permissions", facts.name, summary, "Restore its owner and mode with chown and chmod.")]
 
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
     """Return the problems of a host's certificates. If a wrong clock may be why some are not valid, name it instead."""
+    # The certificates that lack a host's new address are dealt with when that address is adopted.
     moved = facts.move.certificates if facts.move else ()
     return clock_of(facts).judge(lambda now: facts.certificates.problems(facts.conf, now, but=moved, host=facts.name))
 
 
 def down_reasons(facts: HostFacts) -> list[Problem]:
     """Return what keeps etcd from running properly on this host, as far as the facts show."""
-    machine, problems = facts.machine, []
+    machine = facts.machine
+    problems = []
+    # If etcd runs from an image and no container is left, its version is unknown although nothing is missing.
     if not machine.etcd_version and not facts.version_unknown:
         summary = "etcd is not installed, or `etcd --version` fails."
         problems.append(Problem("etcd-missing", facts.name, summary, "Reinstall the version that this host had."))
@@ -145,14 +174,14 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
 
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     conf = facts.conf
-    found = conf.settings.get("initial-advertise-peer-urls")
+    setting = conf.settings.get("initial-advertise-peer-urls")
     remedy = f"Correct {conf.locate('initial-advertise-peer-urls')}."
     if not facts.advisor.edits_settings:
         remedy = describe_edit(facts, {"initial-advertise-peer-urls": ",".join(own.peer_urls)})
     return Problem(
         "peer-url-mismatch",
         facts.name,
-        f"{conf.source.place_of(found)} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
+        f"{conf.source.place_of(setting)} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
         "but the other members know this one at "
         f"{', '.join(own.peer_urls)}.",
         remedy,
@@ -161,28 +190,51 @@ def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
 
 def check_peer_urls(facts: HostFacts) -> list[Problem]:
     """Return the peer settings that cannot be adopted, because they lead elsewhere or contradict each other."""
+    if facts.move:
+        # The run adopts the new URL, so it may differ from the member list. But etcd has to listen there.
+        return check_peer_listener(facts)
     data = facts.data
-    own = next((m for m in data.members if m.id == data.node_id), None) if data and not facts.move else None
-    if own is not None and own.peer_urls and not set(own.peer_urls) & set(facts.conf.peer_urls):
-        return [advertised_url_problem(facts, own)]
-    return [] if facts.api.is_healthy and not facts.move else check_peer_listener(facts)
+    if data:
+        own = next((member for member in data.members if member.id == data.node_id), None)
+        # The peers use the URLs in the member list, whatever this host advertises.
+        if own is not None and own.peer_urls and set(own.peer_urls).isdisjoint(facts.conf.peer_urls):
+            return [advertised_url_problem(facts, own)]
+    if facts.api.is_healthy:
+        return []  # It serves with these settings, however wrong they look.
+    return check_peer_listener(facts)
 
 
 def check_peer_listener(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd does not listen at the peer URLs that it advertises."""
     conf = facts.conf
-    addresses = facts.machine.addresses
-    # A name, or an address behind NAT, may lead to any interface.
-    at = {url: {h for h in [host_of(url)] if is_address(h) and h in (addresses or [h])} for url in conf.peer_urls}
-    if not at or any(listens_at(conf, url, at[url]) for url in at):
+    addresses_of = {url: _find_local_addresses(facts, url) for url in conf.peer_urls}
+    if not addresses_of:
+        return []  # `check_host` reports the missing setting.
+    if any(listens_at(conf, url, addresses) for url, addresses in addresses_of.items()):
         return []
+    # A proxy may translate the scheme or the port, so a start is worth trying if the address fits. That does not apply
+    # if etcd is running in vain already, or if the URL is about to be written to the member list.
+    may_try = not facts.processes and not facts.move
     bound = set(map(host_of, conf.get("listen-peer-urls").split(",")))
-    if not (facts.move or facts.processes) and any(not ip or bound & {*ip, "0.0.0.0", "::"} for ip in at.values()):
-        return []  # A proxy may translate the scheme or the port, so a start is worth trying.
-    listen, advertise = map(conf.locate, ("listen-peer-urls", "initial-advertise-peer-urls"))
-    summary = f"{listen} is {conf.effective('listen-peer-urls')}, but {advertise} is {','.join(at)}."
+    for addresses in addresses_of.values():
+        may_be_bound = not addresses or bound & {*addresses, "0.0.0.0", "::"}
+        if may_try and may_be_bound:
+            return []
+    listen = conf.locate("listen-peer-urls")
+    advertise = conf.locate("initial-advertise-peer-urls")
+    summary = f"{listen} is {conf.effective('listen-peer-urls')}, but {advertise} is {','.join(addresses_of)}."
     return [Problem("peer-url-mismatch", facts.name, summary, "Give both the same scheme, address and port.")]
 
 
+def _find_local_addresses(facts: HostFacts, url: str) -> set[str]:
+    """Return the address of this host at which requests for a URL arrive; nothing if that may be any."""
+    host = host_of(url)
+    if not is_address(host):
+        return set()  # A name may lead to any interface.
+    if facts.machine.addresses and host not in facts.machine.addresses:
+        return set()  # The host does not have this address, so it may be behind NAT.
+    return {host}
+
+
 def hosts_with_alarm(answering: Sequence[HostFacts], kind: str) -> list[str]:
-    return [f.name for f in answering if f.api.status and has_alarm(f, kind)]
+    return [facts.name for facts in answering if facts.api.status and has_alarm(facts, kind)]

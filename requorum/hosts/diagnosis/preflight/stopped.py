@@ -14,6 +14,7 @@ from dataclasses import replace
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.etcd.config.editable import checksums
+from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.ending import causes_of, describe_ending, remedy_for
 from requorum.hosts.diagnosis.preflight.links import check_links
 from requorum.hosts.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
@@ -22,6 +23,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, 
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import State
 from requorum.hosts.facts.machine.running import RESERVED_FILES
+from requorum.hosts.facts.state.ending import Ending
 from requorum.run.diagnosis import RepairWork
 
 START = "start"
@@ -41,21 +43,36 @@ _REJECTED = re.compile(r"(?:not defined:|for flag|for|flags\b.*?) (?:--?|ETCD_)(
 
 def has_wrong_owner(facts: HostFacts) -> bool:
     """Return whether etcd's user is denied access to files or directories that can be given to it."""
-    is_denied = any(one.is_dedicated for one in denied_directories(facts, creates_wal=False))
-    is_denied |= facts.machine.provisions.has_root_only_data and bool(facts.advisor.container_user(facts)[0])
-    return bool(new_owner_of(facts)) and (is_denied or bool(check_ownership(facts)))
+    if not new_owner_of(facts):
+        return False  # There is no known user to give them to.
+    # A directory that has other uses keeps its owner. `check_user_access` reports it instead.
+    if any(directory.is_dedicated for directory in denied_directories(facts, creates_wal=False)):
+        return True
+    if facts.machine.provisions.has_root_only_data:
+        container_user, _ = facts.advisor.container_user(facts)
+        if container_user:
+            return True  # `check_ownership` misses this, because it knows only the unit's user.
+    return bool(check_ownership(facts))
 
 
 def is_stopped(facts: HostFacts) -> bool:
     """Return whether etcd has no process, or only one that hangs or that cannot open its data."""
     if facts.api.status is not None:
         return False
-    return not any(one.has_arguments and one != facts.hung_process for one in facts.processes) or has_wrong_owner(facts)
+    # A process without arguments is just starting or exiting. It is usually the survey's own `etcd --version`.
+    working = [process for process in facts.processes if process.has_arguments and process != facts.hung_process]
+    return not working or has_wrong_owner(facts)
 
 
 def is_to_start(facts: HostFacts) -> bool:
     """Return whether the run starts this member, provided that it keeps its data. A running etcd is only waited for."""
-    return facts.may_start and (is_stopped(facts) or facts.is_disturbed or bool(facts.certificates.renewed))
+    if not facts.may_start:
+        return False
+    if facts.is_disturbed:
+        return True  # A running copy of a member takes the connections, so waiting alone would not help.
+    if facts.certificates.renewed:
+        return True  # It has to load the certificates that this run renews.
+    return is_stopped(facts)
 
 
 def check_startable(facts: HostFacts) -> list[Problem]:
@@ -66,12 +83,25 @@ def check_startable(facts: HostFacts) -> list[Problem]:
 
 def has_failed(facts: HostFacts) -> bool:
     """Return whether etcd has failed with its present settings, for a reason that the diagnosis cannot name or repair."""
-    if facts.api.is_healthy or (facts.data and facts.data.crash):
+    if facts.api.is_healthy:
         return False
+    if facts.data and facts.data.crash:
+        return False  # The reason is known: it is the data.
     is_failing = bool(_recorded_failure(facts)) or is_crash_looping(facts) or _rejects_setting(facts)
-    is_corrected = has_wrong_owner(facts) or facts.certificates.renewed or facts.move or facts.is_disturbed
-    is_corrected = is_corrected or facts.unit.forced or facts.unit.forces
-    return is_failing and not is_corrected and not check_startable(facts)
+    if not is_failing or _would_start_differently(facts):
+        return False
+    # A cause that a check can name is reported as that problem instead.
+    return not check_startable(facts)
+
+
+def _would_start_differently(facts: HostFacts) -> bool:
+    """Return whether a possible cause is removed before the next start, so that earlier failures say nothing about it."""
+    if has_wrong_owner(facts) or facts.certificates.renewed or facts.move:
+        return True  # The run corrects the owner, the certificates and the address.
+    if facts.is_disturbed:
+        return True  # The run fences the copy, which makes even sound members fail.
+    # The failures may be those of a forced start, and the member is not simply started with that setting.
+    return bool(facts.unit.forced or facts.unit.forces)
 
 
 def has_crashed_again(facts: HostFacts) -> bool:
@@ -87,12 +117,21 @@ def is_exiting(facts: HostFacts) -> bool:
 def is_crash_looping(facts: HostFacts) -> bool:
     """Return whether etcd's last runs have all failed in one way that its peers cannot have caused."""
     ending = facts.ending
-    if ending is None or ending.changed or "permanently removed" in "".join(ending.errors):
+    if ending is None:
         return False
-    if causes_of(facts):  # A kubelet may keep no record of earlier ends.
+    if ending.changed:
+        return False  # The operator may have removed the cause since.
+    if "permanently removed" in "".join(ending.errors):
+        return False  # Its peers have made it exit. Nothing is wrong with this host.
+    if causes_of(facts):
+        # A kubelet may keep no record of earlier ends. With a known cause, one end and a restart are enough.
         return ending.times > 1 or ending.is_restarted
-    is_killed_early = not ending.errors and 0 < ending.seconds < _WAITING_SECONDS
-    return ending.times > 1 and (not ending.has_loaded or is_killed_early)
+    if ending.times <= 1:
+        return False
+    if not ending.has_loaded:
+        return True  # etcd does not talk to its peers until it has loaded its data.
+    # A process that is killed so soon, without an error of its own, cannot have been waiting for a quorum.
+    return not ending.errors and 0 < ending.seconds < _WAITING_SECONDS
 
 
 def is_failing_now(facts: HostFacts) -> bool:
@@ -103,17 +142,34 @@ def is_failing_now(facts: HostFacts) -> bool:
 
 def _rejects_setting(facts: HostFacts) -> bool:
     """Return whether etcd has failed because of a setting or a limit that it still has."""
-    if (ending := facts.ending) is None or ending.changed:
+    ending = facts.ending
+    if ending is None or ending.changed:
         return False
     kinds = {cause.kind for cause in causes_of(facts)}
+    # etcd refuses to start under so low a limit. A higher one may have been used up by clients that have gone since.
     if "open-files" in kinds and 0 < ending.open_files <= RESERVED_FILES:
         return True
-    # Under a generous limit, the host may have lacked memory. A container's limit can change without a trace.
-    size = facts.data.db.size if facts.data and facts.data.db and not facts.image else 0
-    if "memory" in kinds and ending.times > 1 and size and 0 < ending.memory_limit <= size + _IDLE_BYTES:
+    if "memory" in kinds and _has_tight_memory_limit(facts, ending):
         return True
-    names = (name.lower().replace("_", "-") for line in ending.errors for name in _REJECTED.findall(line))
-    return any(facts.has_flag(name) or name in facts.conf.settings for name in names)
+    for line in ending.errors:
+        for spelling in _REJECTED.findall(line):
+            name = spelling.lower().replace("_", "-")
+            if facts.has_flag(name) or name in facts.conf.settings:
+                return True
+    return False
+
+
+def _has_tight_memory_limit(facts: HostFacts, ending: Ending) -> bool:
+    """Return whether the limit that has killed etcd would do so again, however long ago that was."""
+    if ending.times <= 1:
+        return False  # A single kill may have been a peak of load.
+    if facts.image:
+        return False  # A container's limit can change without a trace.
+    size = facts.data.db.size if facts.data and facts.data.db else 0
+    if not size:
+        return False  # There is nothing to compare the limit with.
+    # Under a generous limit or none, it may have been the host that lacked memory.
+    return 0 < ending.memory_limit <= size + _IDLE_BYTES
 
 
 def is_start_futile(facts: HostFacts, *, may_lack_quorum: bool = False) -> bool:
@@ -121,12 +177,19 @@ def is_start_futile(facts: HostFacts, *, may_lack_quorum: bool = False) -> bool:
     if facts.ending is None or not has_failed(facts):
         return False
     causes = causes_of(facts)
+    # A timeout explains nothing here, because a member that waits for a quorum times out too.
     is_explained = any(cause.is_confirmed and cause.kind != "timeout" for cause in causes)
     if may_lack_quorum and facts.ending.seconds >= _WAITING_SECONDS and not is_explained:
-        return False
-    # A trial may work only after a run has extracted an image's etcd, so such a member is started once.
-    is_untested = facts.data and facts.data.trial and facts.data.trial.obstacle and not _recorded_failure(facts)
-    return _rejects_setting(facts) or (is_failing_now(facts) and bool(causes or not is_untested))
+        return False  # It may have been ended only because it had no quorum.
+    if _rejects_setting(facts):
+        return True
+    if not is_failing_now(facts):
+        return False  # The cause may have gone, and only a start can show that.
+    if causes or _recorded_failure(facts):
+        return True
+    # A trial on a copy may work only after a run has extracted an image's etcd, so such a member is started once.
+    trial = facts.data.trial if facts.data else None
+    return trial is None or not trial.obstacle
 
 
 def has_start_failed(facts: HostFacts) -> bool:
@@ -139,15 +202,17 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
     problems = []
     for facts in members:
         name = facts.name
-        seen = facts.activity
-        if seen is None or is_in_quorum(facts):
+        activity = facts.activity
+        if activity is None:
             continue
-        if seen.state is State.BUSY:
+        if is_in_quorum(facts):
+            continue  # It takes part in Raft, so it is neither loading nor stuck, however busy it looks.
+        if activity.state is State.BUSY:
             summary = "etcd does not serve yet. It is loading its data, defragmenting or receiving a snapshot."
             problems.append(Problem("member-busy", name, summary, "Let it finish, then rerun."))
-        elif seen.state is State.STUCK_IN_IO:
+        elif activity.state is State.STUCK_IN_IO:
             summary = (
-                f"etcd is stuck in I/O on {' or '.join(seen.disks) or 'its data disk'}. A restart cannot end that."
+                f"etcd is stuck in I/O on {' or '.join(activity.disks) or 'its data disk'}. A restart cannot end that."
             )
             remedy = "Make that disk respond, then rerun. If it is dead, power the host off and rerun."
             problems.append(Problem("disk-not-responding", name, summary, remedy))
@@ -163,11 +228,17 @@ def describe_failure(facts: HostFacts) -> str:
 
 
 def _recorded_failure(facts: HostFacts) -> str:
-    return dict(work.details).get(exit_key(facts), "") if (work := recorded_start(facts)) else ""
+    """Return how Requorum's own start has failed with the present settings and binary; empty if it has not."""
+    work = recorded_start(facts)
+    if work is None:
+        return ""
+    return dict(work.details).get(exit_key(facts), "")
 
 
 def recorded_start(facts: HostFacts) -> RepairWork | None:
-    return next((work for work in facts.marker.repairs if work.name == START), None) if facts.marker else None
+    if facts.marker is None:
+        return None
+    return next((work for work in facts.marker.repairs if work.name == START), None)
 
 
 def exit_key(facts: HostFacts) -> str:
@@ -176,14 +247,24 @@ def exit_key(facts: HostFacts) -> str:
     return f"exited {facts.name} {hashlib.sha256(repr(inputs).encode()).hexdigest()[:12]}"
 
 
+def _is_at_fault(data: DataDir) -> bool:
+    """Return whether there is evidence against the data, which justifies replacing the member."""
+    if data.crash:
+        return True
+    if data.unread or data.busy:
+        return False  # The error says only that the data could not be fetched, or kept changing while it was read.
+    return bool(data.error)
+
+
 def exit_problem(facts: HostFacts, reason: str = "") -> Problem:
     """Return the problem that etcd fails, and whether its data is the cause.
 
     Args:
         reason: What a failed start has shown, in case the supervisor and the service log do not tell how etcd ended.
     """
-    ended, data = describe_ending(facts) or reason or describe_failure(facts), facts.data
-    if data and (data.crash or (data.error and not data.unread and not data.busy)):
+    ended = describe_ending(facts) or reason or describe_failure(facts)
+    data = facts.data
+    if data and _is_at_fault(data):
         summary = lines(ended, f"Its data is at fault: {data.crash.message if data.crash else data.error}")
         remedy = "The member has to be replaced, or the cluster rebuilt. Rerun to see that plan."
         return Problem(EXITS, facts.name, summary, remedy)
