@@ -18,7 +18,13 @@ COMPLETE = (
 
 SAMPLED = (
     "requorum/hosts/diagnosis",
+    "requorum/hosts/procedures/certificates/rules.py",
     "requorum/statefulset/rules",
+    "requorum/k3s/findings.py",
+    "requorum/k3s/histories.py",
+    "requorum/k3s/restoring.py",
+    "requorum/k3s/rules.py",
+    "requorum/offline/salvage/rescue",
     "requorum/etcd/alarms.py",
     "requorum/etcd/api/member_names.py",
     "requorum/etcd/tls",
@@ -34,6 +40,7 @@ JUDGES = (
     "tests/unit/compat/test_released_observations.py",
     "tests/unit/etcd/api",
     "tests/unit/hosts",
+    "tests/unit/k3s",
     "tests/unit/offline",
     "tests/unit/plugin/output",
     "tests/unit/run",
