@@ -14,7 +14,6 @@ import pytest
 from requorum.hosts.changes.service import CLOSE_STALLED
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
-from requorum.hosts.launchers.runtimes.static_pod.kubelet import POD_PROCESSES
 from requorum.remote.script import exports
 from tests.unit.safeguards import fake_hosts
 from tests.unit.safeguards.deployments import DEPLOYMENTS
@@ -132,7 +131,7 @@ def test_only_the_member_is_adopted_signalled_or_cut_off(deployment, tmp_path, m
     if deployment in ("kubeadm", "openshift"):
         add_process(proc, 80, launcher.argv, variables=own)  # It was started by hand, outside any pod.
         signalled = {"kubeadm": "pod_processes 2380", "openshift": "member_pod_processes"}[deployment]
-        assert run_on(proc, variables, POD_PROCESSES + MEMBER_POD_PROCESSES + signalled) == [str(PID)]
+        assert run_on(proc, variables, MEMBER_POD_PROCESSES + signalled) == [str(PID)]
 
 
 @pytest.mark.parametrize("deployment", UNITS)

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.compose.project import Created, Project
 from requorum.etcd.config.model import EtcdConfig, Port, parse_hosts
 
@@ -35,49 +36,10 @@ _RUNS_ETCD = re.compile(r"""(^(\S*/)?|(\.sh |\bexec | -e?c | -- |[;&\n] *)(\S*/)
 _IS_PROXY = re.compile(r"\b(gateway|grpc-proxy)\s+start\b")
 _MEMBER_VARIABLE = re.compile(r"\bETCD_(?:INITIAL|LISTEN|ADVERTISE|CONFIG)_\w+")
 
-ENGINE = rf"""
-docker_is_up() {{
-  case $(systemctl show {DOCKER} -p ActiveState) in *=active|*=activating|*=reloading) ;; *) return 1;; esac
-}}
-ask_docker() {{ timeout -k 1 10 docker "$@"; }}
-configured_docker_root() {{  # for a Docker that cannot be asked: from its options, their variables, or its JSON file
-  local text file=/etc/docker/daemon.json path="[\"']?(/[^\"'[:space:]]+)"
-  text=$(systemctl show {DOCKER} -p ExecStart -p Environment -p EnvironmentFiles 2>/dev/null)
-  text+=" $(grep -hsv '^\s*#' $(sed -nE 's/^EnvironmentFiles?=(\S+).*/\1/p' <<< "$text") /dev/null)"
-  [[ ! $text =~ --config-file[=\ ]+$path ]] || file=${{BASH_REMATCH[1]}}
-  text+=" $(cat "$file" 2>/dev/null)"
-  [[ $text =~ (data-root|--graph|\"graph|[\ \"\'=]-g)\"?[[:space:]=:]+$path ]]
-  text=${{BASH_REMATCH[2]%/}}
-  echo "${{text:-/var/lib/docker}}"
-}}
-docker_root() {{ docker_is_up && ask_docker info -f '{{{{.DockerRootDir}}}}' 2>/dev/null | grep ^/ || configured_docker_root; }}
-service_ids() {{  # prints the containers of etcd's service, newest first; the arguments are further options of `docker ps`
-  ask_docker ps -aq --no-trunc -f "label={LABEL}.project=$etcd_compose_project" \
-    -f "label={LABEL}.service=$etcd_compose_service" -f label={LABEL}.oneoff=False "$@"
-}}
-service_log() {{  # the arguments are options of `docker logs`
-  local ids
-  docker_is_up && ids=($(service_ids)) && [ -n "$ids" ] && ask_docker logs "$@" "$ids" 2>&1
-}}
-"""
+ENGINE = shell_script("hosts/launchers/containers/docker.sh") + assign(docker_service=DOCKER, compose_label=LABEL)
 """Shell: functions that reach Docker. A service has two containers only while Compose replaces one by the other."""
 
-LIST = r"""
-list_containers() {  # prints the containers that match pattern $1, and sets `root` to Docker's directory
-  local listed line file
-  if docker_is_up && listed=$(ask_docker ps -a --no-trunc --format '{{.ID}} {{.Image}} {{.Names}} {{.Command}}' 2>/dev/null); then
-    root=$(docker_root)
-    listed=$(grep -i "$1" <<< "$listed" | grep -v ' k8s_' | cut -d ' ' -f 1)
-    [ -z "$listed" ] || ask_docker container inspect -f '{{json .}}' $listed 2>/dev/null |
-      while IFS= read -r line; do echo "container=$(base64 -w0 <<< "$line")"; done
-  else
-    root=$(configured_docker_root)
-    grep -lsi "$1" "$root"/containers/*/config.v2.json < /dev/null | while IFS= read -r file; do
-      echo "container=$(base64 -w0 "$file") $(base64 -w0 "${file%/*}/hostconfig.json")"
-    done
-  fi
-}
-"""
+LIST = shell_script("hosts/launchers/containers/list_containers.sh")
 """Shell: `list_containers PATTERN` prints a line for `parse` per container. The lines contain secrets. Needs `ENGINE`."""
 
 

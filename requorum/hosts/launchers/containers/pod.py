@@ -4,70 +4,15 @@ from __future__ import annotations
 
 import base64
 import binascii
-import shlex
 from dataclasses import dataclass
 
 from requorum.common.parsing.errors import FileContentError
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.config.env_file import PATH
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST, Manifest
 
-_MAYBE_ETCD = r"""
-maybe_etcd_pod() {  # YAML or JSON: keys and values may be quoted, in braces, or on separate lines
-  local before="(^|[[:space:]{,\"'])" is="[\"']?[[:space:]]*:[[:space:]]*[\"']?"
-  sed '/^[[:space:]]*#/d' "$1" | tr '\n' ' ' | grep -qE "${before}((openshift\.io/)?component${is}etcd|name${is}(master-)?etcd)"
-}
-"""
-"""Shell: `maybe_etcd_pod FILE` succeeds if the name or label of etcd's pod appears anywhere in a manifest.
-
-A volume, container or selector of another pod may match too, so `strays` makes the final decision.
-"""
-
-_PROBE_ETCDCTL = r"""
-probe_etcdctl_version() {  # prints the version of the first etcdctl in a running container, or nothing
-  local comm name folder
-  for comm in /proc/[0-9]*/comm; do
-    { read -r name < "$comm"; } 2>/dev/null && [ "$name" = etcd ] || continue
-    for folder in usr/local/bin usr/bin bin; do
-      [ -x "${comm%comm}root/$folder/etcdctl" ] || continue
-      ETCDCTL_API=2 timeout 5 "${comm%comm}root/$folder/etcdctl" --version 2>/dev/null | sed -n 's/^etcdctl version: /Probing=/p'
-      return
-    done
-  done
-}
-"""
-"""Shell: `probe_etcdctl_version`. The probe runs the container's etcdctl, not the host's or the extracted one."""
-
-FUNCTION = f"""{_MAYBE_ETCD}{_PROBE_ETCDCTL}
-static_pod() {{  # uses unit states: active, activating (starting or in back-off), inactive
-  local at node active=inactive sub='manifest moved out' boot=disabled node_boot=disabled file
-  for at in $pod_manifest $pod_parked $pod_aside; do [ ! -f $at ] || break; done
-  node=$(systemctl show "$unit" -p ActiveState -p UnitFileState)
-  [[ ! $node =~ UnitFileState=(enabled|static|indirect|alias|generated|transient) ]] || node_boot=enabled  # like `is-enabled`
-  node=${{node#*ActiveState=}}; node=${{node%%$'\\n'*}}
-  if [ $at = $pod_manifest ]; then
-    boot=$node_boot sub='node service not running'
-    [ "$node" != active ] || {{ active=activating sub='no process yet: starting, or in back-off'; }}
-    ! etcd_lives || {{ active=active sub=running; }}
-  elif etcd_lives; then
-    active=deactivating sub='manifest moved out'
-  fi
-  printf '%s\\n' LoadState=loaded "ActiveState=$active" "SubState=$sub" "UnitFileState=$boot" "FragmentPath=$at" \\
-    DropInPaths= "Profile=$profile" "Manifest=$at" "Node=$node" "NodeBoot=$node_boot"
-  echo "Text=$(base64 -w0 < $at)"
-  [ ! -f {SAVED_MANIFEST} ] || echo "Kept=$(base64 -w0 < {SAVED_MANIFEST})"
-  for file in $pod_manifest $pod_parked $pod_aside; do
-    [ "$file" = $at ] || [ ! -f "$file" ] || echo "Further=$file"
-  done
-  for file in $pod_dir/*; do
-    [ -f "$file" ] && [ "$file" != $pod_manifest ] && maybe_etcd_pod "$file" && echo "Perhaps=$(base64 -w0 < "$file") $file"
-  done
-  [ $profile = openshift ] || return 0  # kubeadm's settings are all in the manifest, which the control node parses
-  echo 'EnvironmentFiles={PATH} (ignore_errors=no)'
-  inspect_files $at {PATH}
-  [ $at != $pod_manifest ] || ! grep -q cluster-health $at || probe_etcdctl_version
-}}
-"""
+FUNCTION = shell_script("hosts/launchers/containers/pod.sh") + assign(saved_manifest=SAVED_MANIFEST, usual_conf=PATH)
 """Shell: `static_pod` prints the pod's state like `systemctl show`. Needs `inspect_files`, `etcd_lives`, `find_runtime`."""
 
 SETTLING = ("activating", "deactivating", "reloading")
@@ -77,19 +22,10 @@ SETTLE_SECONDS = 30
 
 
 def settle_command(unit: str, seconds: int = SETTLE_SECONDS) -> str:
-    """Return a command that waits until a unit keeps a lasting state, and fails if it does not in time.
-
-    A service that exits at every start is active for a moment each time, so one reading is not enough.
-    """
-    return f"""#: wait for the node service to settle
-end=$((SECONDS + {seconds})) since=$SECONDS before=
-while [ $SECONDS -lt $end ]; do
-  now=$(systemctl show {shlex.quote(unit)} -p ActiveState -p MainPID)
-  [[ $now == "$before" && ! $now =~ ActiveState=({"|".join(SETTLING)}) ]] || before=$now since=$SECONDS
-  [ $((SECONDS - since)) -lt 3 ] || exit 0
-  sleep 0.25
-done
-exit 1"""
+    """Return a command that waits until a unit keeps a lasting state, and fails if it does not in time."""
+    function = shell_script("hosts/launchers/containers/settle.sh")
+    wait = call("await_settled_unit", unit, seconds, "|".join(SETTLING))
+    return f"#: wait for the node service to settle\n{function}{wait}"
 
 
 @dataclass(frozen=True, slots=True)

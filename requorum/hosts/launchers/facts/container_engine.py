@@ -11,44 +11,22 @@ import shlex
 from collections.abc import Iterable
 
 from requorum.common.problems import Problem
+from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.model import Volume, directory_of
-from requorum.hosts.launchers.containers.docker import DOCKER, ENGINE, START_ALONE
+from requorum.hosts.launchers.containers.docker import ENGINE, START_ALONE
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnreadFileError
 from requorum.remote.probes.files import Files
 
-FUNCTIONS = rf"""{ENGINE}
-hangs=
-ask_engine() {{  # Without {DOCKER}, `docker` comes from a snap or is Podman.
-  [ -z "$hangs" ] || return 1
-  [ $engine = podman ] || docker_is_up || [[ $(systemctl show {DOCKER} -p LoadState) == *=not-found ]] || return 1
-  timeout -k 1 10 $engine "$@" 2>/dev/null
-}}
-configured_podman_root() {{
-  local root
-  root=$(sed -nE "s/^\s*graphroot\s*=\s*[\"']([^\"']+).*/\1/p" {STORAGE_CONF} 2>/dev/null)
-  echo "${{root:-/var/lib/containers/storage}}"
-}}
-ask_volume() {{  # answers with the state, the default path and the description of volume $1, one on each line
-  local state=reported root= said
-  said=$(ask_engine volume inspect -f '{{{{json .}}}}' -- "$1") || {{
-    [ $? -lt 124 -o $? = 125 ] || hangs=yes
-    state=absent said=
-    root=$(ask_engine info -f '{{{{.DockerRootDir}}}}/volumes') || root=$(ask_engine info -f '{{{{.Store.VolumePath}}}}')
-    [[ $root == /*/* ]] || {{
-      root=$(configured_${{engine}}_root)/volumes state=unknown
-      [ ! -d "$root/$1" ] || state=stored said=$(cat "$root/$1/opts.json" 2>/dev/null)
-    }}
-  }}
-  answer "volume $1" "$state"$'\n'"$root/$1/_data"$'\n'"$said"
-}}
-"""
+FUNCTIONS = (
+    ENGINE + shell_script("hosts/launchers/facts/container_engine.sh") + assign(containers_storage_conf=STORAGE_CONF)
+)
 
 
 def ask_volumes(engine: str, names: Iterable[str], files: Files) -> None:
     """Raise UnreadFileError unless the engine has been asked about these volumes."""
     if calls := "".join(f"ask_volume {shlex.quote(one)}\n" for one in names if f"volume {one}" not in files.answers):
-        raise UnreadFileError(questions=f"engine={engine}{FUNCTIONS}{calls}")
+        raise UnreadFileError(questions=assign(engine=engine) + FUNCTIONS + calls)
 
 
 def volumes_in(files: Files) -> dict[str, Volume]:
@@ -87,7 +65,7 @@ def check_tag(host: str, engine: str, container: str, image: str, files: Files) 
     """Return a problem if a container was created from `image`, which now names another one. Raises UnreadFileError."""
     if "container image" not in files.answers:
         raise UnreadFileError(
-            questions=f"""engine={engine}{FUNCTIONS}
+            questions=f"""{assign(engine=engine)}{FUNCTIONS}
 answer 'container image' "$(ask_engine container inspect -f '{{{{.Config.Image}}}} {{{{.Image}}}}' -- {shlex.quote(container)} &&
   ask_engine image inspect -f '{{{{.Id}}}}' -- {shlex.quote(image)})"
 """

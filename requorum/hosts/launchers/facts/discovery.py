@@ -7,13 +7,12 @@ usually more than is needed. Certificates and keys are never printed.
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from requorum.common.parsing.unit_state import read_file_state
-from requorum.common.shell import shell_script
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.env_file import PATH
@@ -21,7 +20,6 @@ from requorum.etcd.config.quadlet import DIRECTORIES, is_container_file
 from requorum.etcd.config.systemd import Account
 from requorum.hosts.launchers.containers import docker as containers
 from requorum.hosts.launchers.containers.docker import DOCKER, Container
-from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.config_files import PRINT_FILE
 from requorum.hosts.launchers.facts.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
 from requorum.remote.answers import MUST
@@ -43,214 +41,35 @@ SHARED_UNIT = re.compile(
     r"|docker|containerd|podman-restart|user|(serial-)?getty)(@.*)?\.service"
 )
 
-_PROCESSES = rf"""{shell_script("hosts/launchers/facts/programs.sh")}
-groups=
-for comm in /proc/[0-9]*/comm; do
-  {{ read -r name < "$comm"; }} 2>/dev/null || continue
-  [ "$name" != supervisord ] || echo supervisord=yes
-  [[ $name =~ ^etcd[-_]?v?[0-9.]*$ ]] || continue
-  asked_for "$comm"
-  case $asked in --version|{PROXIES}) continue;; esac
-  group=
-  while IFS=: read -r _ controller path; do
-    case $controller in ''|name=systemd) [ "$path" = / ] || group=$path;; esac
-  done 2>/dev/null < "${{comm%comm}}cgroup"
-  [ -e "$comm" ] || continue
-  pid=${{comm%/comm}}; echo "process=${{pid##*/}} $group"
-  groups+=" $group"
-  [[ $pid/root -ef / || ! $pid/ns/net -ef /proc/self/ns/net ]] || echo "other_root=${{pid##*/}}"
-  [[ $group != */system.slice/*.service* ]] || {{ name=${{group%.service*}}; names+=("${{name##*/}}.service"); }}
-done
-list_programs "$groups"
-"""
-
-_CONTAINERS = r"""
-if type -P docker > /dev/null; then
-  echo docker=yes
-  list_containers etcd
-  for path in "$root"/volumes/*/_data/{,*/}member/snap; do
-    [[ ! -d $path || $path == */openshift-backup-restore-*/member/snap ]] || echo "volume_data=${path%/snap}"
-  done
-fi
-"""
-
-_CANDIDATES = r"""
-unit_files=()
-for folder in $folders; do
-  [[ $folder != /lib/* ]] || ! [ $folder -ef /usr$folder ] || continue
-  unit_files+=($folder/*.service $folder/*.service.d/*.conf)
-done
-mapfile -t matches < <(grep -lsiE '^[[:space:]]*(ExecStart|EnvironmentFile)[[:space:]]*=.*etcd|/etcd([[:space:]]|$)' \
-  "${unit_files[@]}" < /dev/null)
-for file in /etc/systemd/system/*.service; do  # an operator's unit may name only the script that starts etcd
-  [[ -f $file && ! -L $file ]] && IFS= read -rd '' text < "$file"
-  [[ $text =~ $'\n'ExecStart=-?(/bin/(ba)?sh\ )?(/[^[:space:]]+) ]] || continue
-  script=${BASH_REMATCH[3]} text=
-  { read -rn 2 magic < "$script" && [ "$magic" = '#!' ] && IFS= read -rd '' text < "$script"; } 2>/dev/null
-  [[ $text != *etcd* ]] || matches+=("$file")
-  text=
-done
-for file in "${unit_files[@]}"; do  # a recovery's fence identifies the unit, whatever it runs
-  [[ ${file##*/} != *etcd*.service && $file != */requorum-fence.conf ]] || matches+=("$file")
-done
-for file in "${matches[@]}"; do
-  name=${file%.service*}; name=${name##*/}
-  [[ $name == *@ ]] || { names+=("$name.service"); continue; }
-  for folder in $folders; do  # the instances of a template
-    for file in $folder/*.wants/"$name"?*.service $folder/"$name"?*.service.d; do
-      file=${file%.d}; names+=("${file##*/}")
-    done
-  done
-  while read -r file _; do names+=("$file"); done < <(systemctl list-units --all --plain --no-legend "$name*.service")
-done
-"""
-
-_QUADLET_FILES = rf"""
-podman_files() {{  # prints the files of Podman that unit file $1 depends on
-  local text source name folder file places stems own=()
-  {{ IFS= read -rd '' text < "$1"; }} 2>/dev/null
-  [[ -n ${{seen[storage]}} || ! -f {STORAGE_CONF} ]] || {{ seen[storage]=yes; print_file {STORAGE_CONF}; }}
-  [[ $1 == */systemd/generator/* && $text =~ $'\n'SourcePath=([^$'\n']+\.container)$'\n' ]] || return 0
-  source=${{BASH_REMATCH[1]}}; name=${{source##*/}}
-  places=({" ".join(DIRECTORIES)} "${{source%/*}}")
-  echo "quadlet=$source"; fetch "$source"
-  stems=("$name" "${{name/@*./@.}}")
-  while [[ $name == *-* ]]; do name=${{name%-*}}; stems+=("$name-.container"); done
-  for name in "${{stems[@]}}" container; do
-    for folder in "${{places[@]}}"; do own+=("$folder/$name".d/*.conf); done
-  done
-  for file in "${{own[@]}}"; do echo "quadlet_drop_in=$file"; fetch "$file"; done
-  while read -r name; do
-    while IFS= read -r file; do fetch "$file"; done < <(
-      find -H "${{places[@]}}" -name users -prune -o \( -name "$name" -o -path "*/$name.d/*.conf" \) -print 2>/dev/null)
-  done < <(grep -hsoE '[[:alnum:]_.@-]+\.(volume|image|build|pod)\b' "$source" "${{own[@]}}")
-}}
-"""
-"""Shell: `podman_files UNIT_FILE`. Needs `fetch`, `seen` and `print_file`, and `nullglob`."""
-
-_ROOTLESS = r"""
-! type -P podman > /dev/null || timeout 2 bash -c '
-  files=(/etc/containers/systemd/users/{,*/}*.container)
-  for user in /var/lib/systemd/linger/*; do  # the users whose services start at boot
-    IFS=: read -r _ _ _ _ _ home _ < <(getent passwd "${user##*/}") &&
-      files+=("$home"/.config/{containers/systemd/{,*/}*.container,systemd/user/*.service})
-  done
-  grep -lszE "(Image=[^[:space:]]*|podman (run|start) .*)etcd" "${files[@]}"' | sed 's/^/rootless=/'
-"""
-"""Shell: prints the users' own files that run etcd with Podman."""
-
-
-_PREFETCH = r"""
-declare -A seen=() users=()
-loads="^EnvironmentFile *= *-?|(env|config)-file[= ]+[\"']?|(^|[[:space:]])(\\.|source) +[\"']?"
-fetch() {  # prints file $1 once, and queues it to be searched for more paths; with $2, only if it looks like etcd's
-  local text
-  [[ -f $1 && -z ${seen[$1]} && $1 != /run/requorum* ]] || return 0
-  if [ -r "$1" ]; then
-    ! IFS= read -rd '' -n 262144 text < "$1" || return 0  # it has a NUL byte, or is too large
-    [[ $text != *'-----BEGIN '* ]] || return 0
-    [[ -z $2 || $text =~ etcd|ETCD|data-dir|initial-cluster|-urls ]] || return 0
-  fi
-  [[ ! $text =~ $'\n'[[:blank:]]*User\ *=\ *([[:alnum:]_][[:alnum:]_.-]*) ]] || users[${BASH_REMATCH[1]}]=yes
-  seen[$1]=yes; queue+=("$1")
-  print_file "$1"
-}
-follow() {  # fetches what the queued files of unit $id refer to, and so on
-  local depth line path files instance= name=${id%.service}
-  [[ $name != *@* ]] || instance=${name#*@}
-  for depth in 1 2 3 4; do
-    files=("${queue[@]}"); queue=()
-    [ "${#files[@]}" -gt 0 ] || return 0
-    while IFS= read -r line; do
-      path=/${line#*/}; path=${path//%p/${name%@*}}; path=${path//%[iI]/$instance}; path=${path//%N/$name}
-      path=${path//%n/$id}; path=${path//%H/$host}; path=${path//%l/${host%%.*}}; path=${path//%m/$machine}
-      case $line in
-        //*|/proc/*|/sys/*|/dev/*|/var/log/*|*.log|*.key|*.pem|*.crt) ;;
-        /*) for path in "$path" "$path"/*.y{,a}ml; do fetch "$path" if-etcds; done;;
-        *) for path in $path; do fetch "$path"; done;;
-      esac
-    done < <(grep -ahsvE '^[[:space:]]*[#;]' "${files[@]}" |
-      grep -aoE "($loads)?/[[:alnum:]_.%@+/-][[:alnum:]_.%@+*/-]*")
-  done
-}
-describe() {  # prints unit $id. Its files are those on disk: the unit may be masked, or not yet reloaded.
-  local folder file name found= template=${id/@*./@.} queue=()
-  [[ -n $id && -z ${seen[$id]} ]] || return 0
-  seen[$id]=yes
-  for name in "$id" "$template"; do
-    for folder in $folders; do [[ -n $found || ! -f $folder/$name || ! -s $folder/$name ]] || found=$folder/$name; done
-  done
-  [[ ! -f $fragment || ! -s $fragment || $fragment == /run/systemd/transient/* ]] || {
-    [[ -n $found && ! $found -ef $fragment ]] || found=$fragment; }
-  [ -n "$found" ] || return 0
-  printf '%s\n' "unit=$id" "${properties[@]}" "fragment=$found"
-  fetch "$found"
-  podman_files "$found"
-  for folder in $folders; do
-    for file in $folder/{"$id","$template",service}.d/*.conf; do drop_in "$file"; done
-  done
-  for file in $loaded; do drop_in "$file"; done
-  follow
-}
-drop_in() {
-  [[ -e $1 && -z ${seen[$id $1]} ]] || return 0
-  seen[$id $1]=yes
-  echo "drop_in=$1"
-  fetch "$1"
-}
-id= fragment= loaded= properties=()
-shown=$(must systemctl show --no-pager -p Id,Names,LoadState,ActiveState,UnitFileState,Type,MainPID,FragmentPath,DropInPaths \
-  -- "${names[@]}") || exit
-while IFS= read -r line; do
-  case $line in
-    Id=*) id=${line#*=};;
-    FragmentPath=*) fragment=${line#*=};;
-    DropInPaths=*) loaded=${line#*=};;
-    '') describe; id= fragment= loaded= properties=();;
-    *) properties+=("$line");;
-  esac
-done <<< "$shown"$'\n'
-[ "${#users[@]}" = 0 ] || timeout 5 getent passwd "${!users[@]}" 2>/dev/null |
-  while IFS=: read -r name _ uid _ _ home _; do echo "account=$name:$uid:$home"; done
-"""
-
-_KUBEADM_CERTIFICATE = "/etc/kubernetes/pki/etcd/server.crt"
-_MOVED_MANIFESTS = rf"""
-if [ $kind = service ] && [[ -d {KUBEADM.directory} || -f {_KUBEADM_CERTIFICATE} ]]; then
-  echo kubelet=yes
-  [ ! -f {_KUBEADM_CERTIFICATE} ] && [ ! -d {USUAL_DATA}/member ] ||
-    timeout 2 find -H /etc/kubernetes /root /home /tmp -xdev -maxdepth 3 -type f -uid $EUID -size -64k -iname '*etcd*' \
-      -exec grep -lsE '^ +component: "?etcd"?\s*$' {{}} + 2>/dev/null | head -n 20 | sed 's/^/moved=/'
-fi
-"""
-"""Looks for a manifest of kubeadm's etcd where operators usually move one. Other users' files are never suggested."""
-
-_COMMAND = f"""{FIND}{FIRST_ARGUMENT}{PRINT_FILE}{MUST}
-shopt -s nullglob
-unset etcd_unit etcd_launcher  # an earlier discovery has bound them
-find_runtime
-host= machine= folders='{UNIT_DIRECTORIES}'
-{{ read -r host < /proc/sys/kernel/hostname; read -r machine < /etc/machine-id; }} 2>/dev/null
-printf '%s\\n' "runtime=$kind $unit" "hostname=$host" "machine=$machine"
-for path in {USUAL_DATA}/member {USUAL_DATA}/*/member; do [ ! -e "$path" ] || echo "data=$path"; done
-if [ $profile = kubeadm ]; then
-  print_file $pod_manifest
-  [ -f $pod_manifest ] || [ -f $pod_parked ] || echo aside=yes
-fi
-{_MOVED_MANIFESTS}print_file {PATH}
-{_PROCESSES}
-[ $kind = service ] || [ $profile = kubeadm ] || {{ echo end=yes; exit; }}
-{_ROOTLESS}{_QUADLET_FILES}{containers.ENGINE}{containers.LIST}{_CONTAINERS}
-[ ! -e {containers.FENCE} ] || echo compose_fence=yes
-{_CANDIDATES}{_PREFETCH}
-echo end=yes
-"""
+_FUNCTIONS = (
+    FIND
+    + FIRST_ARGUMENT
+    + PRINT_FILE
+    + MUST
+    + containers.ENGINE
+    + containers.LIST
+    + shell_script("hosts/launchers/facts/programs.sh")
+    + shell_script("hosts/launchers/facts/discovery_candidates.sh")
+    + shell_script("hosts/launchers/facts/discovery_podman.sh")
+    + shell_script("hosts/launchers/facts/discovery_units.sh")
+    + shell_script("hosts/launchers/facts/discovery.sh")
+    + assign(
+        usual_data=USUAL_DATA,
+        usual_conf=PATH,
+        unit_folders=UNIT_DIRECTORIES,
+        quadlet_folders=" ".join(DIRECTORIES),
+        containers_storage_conf=STORAGE_CONF,
+        compose_fence=containers.FENCE,
+        proxy_subcommands=PROXIES,
+    )
+)
 
 
 def command(*units: str) -> str:
     """Return the command whose output `parse` reads. `units` are printed even if nothing points to them."""
-    names = shlex.join(unit for unit in (SERVICE, *units) if unit not in ("", KUBELET, DOCKER))
-    return filtered(f"#: discover how etcd is deployed\nnames=({names}){_COMMAND}", recorded)
+    names = [unit for unit in (SERVICE, *units) if unit not in ("", KUBELET, DOCKER)]
+    discover = call("discover_deployment", *names)
+    return filtered(f"#: discover how etcd is deployed\n{_FUNCTIONS}{discover}\n", recorded)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import shell_script
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
@@ -68,16 +69,10 @@ _DIRECTLY = (
 )
 
 
-COMMAND = rf"""#: look for an etcd that another tool manages
+COMMAND = f"""#: look for an etcd that another tool manages
 {distributions.COMMAND}
-# A StatefulSet's pod has a number. A static pod's UID has no hyphens. On kubeadm's control plane, its own etcd is meant.
-[ -e /etc/kubernetes/pki/etcd ] || for path in /var/log/pods/*-[0-9]{{,[0-9]}}_*-*/etcd; do
-  name=${{path%/etcd}}; name=${{name##*/}}; path=/var/lib/kubelet/pods/${{name##*_}}
-  [ -d "$path" ] || continue  # logs outlive `kubeadm reset`
-  echo "pod=${{name%_*}}"
-  timeout -k 1 2 find "$path/volumes" -maxdepth 6 -type d -name member -printf 'pod-data=%h\n' 2>/dev/null
-done
-true
+{shell_script("hosts/launchers/facts/foreign.sh")}
+trace_statefulset_pods
 """
 """Shell: prints the traces that `find_owner` needs besides those from discovery."""
 

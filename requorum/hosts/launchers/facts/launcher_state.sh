@@ -1,5 +1,9 @@
-# shellcheck shell=bash disable=SC2154  # The variables come from hosts/launchers/facts/preamble.py.
-# Print the state of a member whose data alone is changed, as `systemctl show` would. Only the process counts.
+# shellcheck shell=bash
+# Print the state of a member whose data alone is changed, as `systemctl show` would.
+# Only the process decides whether it is active. This needs `etcd_lives`.
+
+# These come from preamble.py.
+: "${etcd_user=}" "${etcd_fence=}" "${etcd_launcher=}" "${etcd_unit=}" "${etcd_engine=}"
 
 launcher_state() {
     printf '%s\n' LoadState=loaded FragmentPath= "User=$etcd_user" "Fence=$etcd_fence" DropInPaths=
@@ -8,13 +12,19 @@ launcher_state() {
     else
         printf '%s\n' ActiveState=inactive SubState=dead
     fi
-    [ ! -f "$etcd_fence" ] || echo OurFence=yes
+    if [ -f "$etcd_fence" ]; then
+        echo OurFence=yes
+    fi
     if [[ $etcd_launcher == commands || -z $etcd_unit ]]; then
+        # It is unknown whether etcd starts at boot.
         echo UnitFileState=
     elif [ "$etcd_launcher" = unit ]; then
         systemctl show "$etcd_unit" -p UnitFileState -p LoadState
     else
+        # The unit is a supervisor's, which has to run for etcd to start. Podman has no daemon.
         systemctl show "$etcd_unit" -p UnitFileState
-        [ "$etcd_engine" = podman ] || systemctl is-active --quiet "$etcd_unit" || echo Supervisor=down
+        if [ "$etcd_engine" != podman ] && ! systemctl is-active --quiet "$etcd_unit"; then
+            echo Supervisor=down
+        fi
     fi
 }

@@ -1,117 +1,168 @@
 # shellcheck shell=bash
-# Functions that show how a host starts etcd. They change nothing. Their output contains secrets, and is never recorded.
+# Functions that show how a host starts etcd. They change nothing. Their output contains secrets,
+# and is never recorded.
 #
 # They need `print_file` and `answer` from config_files.py.
 
 declare -A seen=()
 
-# Describe process $1, from /proc or from a copy $2 of its entry there. Nothing is printed if it has ended.
+# Describe a process, from /proc or from a copy of its entry there. Print nothing if it has ended.
 show_process() {
-    local process=${2:-/proc/$1} arguments environment directory program written user
+    local pid=$1 process=${2:-/proc/$1}
+    local arguments environment directory program written user
+    # A variable cannot hold a NUL byte, so the byte 1 separates the words.
     arguments=$(tr '\0' '\1' < "$process/cmdline") || return 0
     environment=$(grep -az '^ETCD_' "$process/environ" | tr '\0' '\1')
     user=$(awk '/^Uid:/ {print $3}' "$process/status")
-    directory=$(readlink "$process/cwd") && program=$(readlink "$process/exe") || return 0
+    directory=$(readlink "$process/cwd") || return 0
+    program=$(readlink "$process/exe") || return 0
+    # The kernel names a process after the link through which it was started.
     written=${arguments%%$'\1'*}
     if [[ $written == /* && $written -ef $process/exe ]]; then
-        program=$written  # The kernel names a process after the link through which it was started.
+        program=$written
     fi
-    answer "arguments $1" "$arguments"
-    answer "cgroup $1" "$(< "$process/cgroup")"
-    answer "environment $1" "$environment"
-    answer "directory $1" "${directory% (deleted)}"
-    answer "program $1" "${program% (deleted)}"
-    answer "user $1" "$(name_user "$user")"
-    if [[ $process/root -ef / && $(readlink "$process/ns/net") == "$(readlink /proc/self/ns/net)" ]]; then
-        answer "on-host $1" yes
+    answer "arguments $pid" "$arguments"
+    answer "cgroup $pid" "$(< "$process/cgroup")"
+    answer "environment $pid" "$environment"
+    answer "directory $pid" "${directory% (deleted)}"
+    answer "program $pid" "${program% (deleted)}"
+    answer "user $pid" "$(name_user "$user")"
+    if has_hosts_root_and_network "$process"; then
+        answer "on-host $pid" yes
     fi
+    # Only a file or the journal's socket leads to a log that can be read later.
     if [ -f "$process/fd/2" ] || [ -S "$process/fd/2" ]; then
-        answer "output $1" "$(readlink "$process/fd/2")"
+        answer "output $pid" "$(readlink "$process/fd/2")"
     fi
 }
 
-# Print the name of user $1, or the ID if it has none.
+has_hosts_root_and_network() {
+    local process=$1
+    [[ $process/root -ef / ]] || return 1
+    # In a copy of the entry this link leads nowhere, so its text is compared.
+    [[ $(readlink "$process/ns/net") == "$(readlink /proc/self/ns/net)" ]]
+}
+
+# Print the name of a user, or the ID if it has none.
 name_user() {
-    local entry
-    entry=$(timeout 3 getent passwd "$1") || entry=$1
+    local uid=$1 entry
+    entry=$(timeout 3 getent passwd "$uid") || entry=$uid
     echo "${entry%%:*}"
 }
 
-# Print file $1 if it is a small text without keys. Do the same for the files that it names, $2 levels deep.
+# Print a file if it is a small text without keys. Do the same for the files that it names, down to
+# the given depth, and for 200 files at most.
 show_text() {
-    local text named
-    [[ -f $1 && -z ${seen[$1]} && ${#seen[@]} -lt 200 ]] || return 0
-    seen[$1]=yes
-    case $1 in
-        /var/log/* | *.log | *.out) answer "named-log $1" yes; return;;
-        /proc/* | /sys/* | /dev/* | /etc/*shadow | *.key | *.pid | */functions | */init-functions) return;;
+    local file=$1 depth=$2 text named
+    [[ -f $file && -z ${seen[$file]} ]] || return 0
+    ((${#seen[@]} < 200)) || return 0
+    seen[$file]=yes
+    case $file in
+        /var/log/* | *.log | *.out)
+            answer "named-log $file" yes
+            return
+            ;;
+        # These are secret, or say nothing about etcd's settings.
+        /proc/* | /sys/* | /dev/* | /etc/*shadow | *.key | *.pid | */functions | */init-functions)
+            return
+            ;;
     esac
-    ! IFS= read -rd '' -n 65536 text < "$1" || return 0
-    [[ $text != *'-----BEGIN '* ]] || return 0
-    print_file "$1"
-    [ "$2" -gt 0 ] || return 0
+    # `read` succeeds only if the file has a NUL byte or is too large.
+    IFS= read -rd '' -n 65536 text < "$file" && return 0
+    [[ $text == *'-----BEGIN '* ]] && return 0
+    print_file "$file"
+    ((depth > 0)) || return 0
+    # Comments, and the commands for a stop or a reload, play no part in a start.
     while read -r named; do
-        show_text "$named" $(($2 - 1))
-    done < <(grep -avE '^\s*([#;]|Exec(Stop|Reload))' <<< "$text" | grep -aoE '/[[:alnum:]_.@+/-]+')
+        show_text "$named" $((depth - 1))
+    done < <(grep -avE '^\s*([#;]|Exec(Stop|Reload))' <<< "$text" |
+        grep -aoE '/[[:alnum:]_.@+/-]+')
+}
+
+# Print the properties with a unit's files. One call for each keeps them in this order.
+list_unit_paths() {
+    local unit=$1
+    systemctl show -p FragmentPath -- "$unit"
+    systemctl show -p DropInPaths -- "$unit"
 }
 
 show_unit() {
-    local path paths
-    paths=$({ systemctl show -p FragmentPath -- "$1"; systemctl show -p DropInPaths -- "$1"; } | cut -d = -f 2-)
+    local unit=$1 path paths
+    paths=$(list_unit_paths "$unit" | cut -d = -f 2-)
     answer unit "$paths"
     for path in $paths; do
         show_text "$path" 3
     done
 }
 
-# Print file $1 as process $2 sees it.
+# Print a file as a process sees it.
 show_through_process() {
-    local text
-    text=$(head -c 262144 "/proc/$2/root$1") && answer "inner $2 $1" "$text"
+    local path=$1 pid=$2 text
+    text=$(head -c 262144 "/proc/$pid/root$path") || return
+    answer "inner $pid $path" "$text"
 }
 
-# Print file $1 of container $2, which engine $3 need not be running.
+# Print a file of a container, which need not be running.
 show_through_engine() {
-    local text
-    text=$(timeout 10 "$3" cp "$2:$1" - | tar -xO) && answer "inner $2 $1" "$text"
+    local path=$1 container=$2 engine=$3 text
+    text=$(timeout 10 "$engine" cp "$container:$path" - | tar -xO) || return
+    answer "inner $container $path" "$text"
 }
 
-# Print the owner of $1, or else that of the nearest directory above it.
+# Print the owner of a path, or else that of the nearest directory above it.
 show_path() {
-    local path=$1
-    [ ! -e "$1" ] || answer "exists $1" yes
-    [[ ! -f $1 || ! -x $1 ]] || answer "executable $1" yes
-    while [[ ! -e $path && $path == /* ]]; do
-        path=${path%/*}
+    local path=$1 nearest=$1
+    if [ -e "$path" ]; then
+        answer "exists $path" yes
+    fi
+    if [[ -f $path && -x $path ]]; then
+        answer "executable $path" yes
+    fi
+    while [[ ! -e $nearest && $nearest == /* ]]; do
+        nearest=${nearest%/*}
     done
-    answer "owner $1" "$(name_user "$(stat -Lc %u "${path:-/}")")"
+    answer "owner $path" "$(name_user "$(stat -Lc %u "${nearest:-/}")")"
 }
 
 show_account() {
-    ! timeout 3 getent passwd "$1" > /dev/null || answer "account $1" yes
+    local user=$1
+    if timeout 3 getent passwd "$user" > /dev/null; then
+        answer "account $user" yes
+    fi
 }
 
 show_modified() {
-    answer "modified $1" "$(date -r "$1" '+%F %T')"
+    local path=$1
+    answer "modified $path" "$(date -r "$path" '+%F %T')"
 }
 
 show_time() {
-    answer "time $1" "$(date -d "@$1" '+%F %T')"
+    local epoch_seconds=$1
+    answer "time $epoch_seconds" "$(date -d "@$epoch_seconds" '+%F %T')"
 }
 
-# Say whether process $2 sees the host's own file at path $1.
+# Say whether a process sees the host's own file at a path.
 show_shared() {
-    [ ! "/proc/$2/root$1" -ef "$1" ] || answer "shared $2 $1" yes
+    local path=$1 pid=$2
+    if [ "/proc/$pid/root$path" -ef "$path" ]; then
+        answer "shared $pid $path" yes
+    fi
 }
 
-# Print the last lines that match pattern $1, of a log of kind $2 and name $3.
+# The source is `file`, `unit`, `journal` or a container engine. The name selects one of its logs.
+read_log_backwards() {
+    local source=$1 name=$2
+    case $source in
+        file) [ ! -f "$name" ] || timeout 5 tac -- "$name" ;;
+        unit) timeout 5 journalctl -qar -o cat -u "$name" ;;
+        journal) timeout 5 journalctl -qar -o json PACKAGE={embed,etcdmain,pkg/flags} "$name" ;;
+        *) timeout 5 "$source" logs --tail 50000 "$name" 2>&1 | tac ;;
+    esac
+}
+
+# Print the last lines of a log that match a pattern.
 show_log() {
-    answer "log $2 $3" "$(
-        case $2 in
-            file) [ ! -f "$3" ] || timeout 5 tac -- "$3";;
-            unit) timeout 5 journalctl -qar -o cat -u "$3";;
-            journal) timeout 5 journalctl -qar -o json PACKAGE={embed,etcdmain,pkg/flags} "$3";;
-            *) timeout 5 "$2" logs --tail 50000 "$3" 2>&1 | tac;;
-        esac | grep -aE -m 200 "$1" | tac
-    )"
+    local pattern=$1 source=$2 name=$3 lines
+    lines=$(read_log_backwards "$source" "$name" | grep -aE -m 200 "$pattern" | tac)
+    answer "log $source $name" "$lines"
 }

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 from requorum.etcd.config.manifest import UNFORCE_SED
 from requorum.hosts.launchers.containers import docker as containers
@@ -37,7 +37,6 @@ NO_TOOLS = f"{TOOLS}/none"
 
 BIN_DIRECTORIES = "usr/bin usr/local/bin bin opt/bitnami/etcd/bin"
 
-_UNIT_ROOTS = "/etc /run /usr/lib /lib"
 SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 """The default PATH of a service; see systemd.exec(5)."""
 
@@ -46,47 +45,22 @@ IMAGE_UNITS = (KUBELET, CONTAINER, *NODE_UNITS)
 """The units that run etcd from an image even if its settings name none."""
 
 
-def _use_profile(profile: PodProfile) -> str:
-    return (
-        f"profile={profile.name} pod_dir={profile.directory} pod_manifest={profile.manifest} "
-        f"pod_parked={profile.parked} pod_aside={profile.aside}"
-    )
-
-
-FIND = f"""
-find_runtime() {{  # sets kind, unit, profile and the pod_* paths, without starting a process
-  local folder text=
-  kind=service unit=$etcd_unit {_use_profile(OPENSHIFT)}
-  [ -z "$etcd_launcher" ] || {{ kind=data-only; return; }}
-  [ "$unit" != {containers.DOCKER} ] || {{ kind=compose; return; }}
-  case $unit in ''|{CONTAINER}|{"|".join(NODE_UNITS)}) unit={SERVICE};; esac
-  if [ -f {MANIFEST} ] || [ -f {PARKED} ] || [ -f {ASIDE} ]; then
-    kind=static-pod unit={NODE_UNITS[1]}
-    for folder in {_UNIT_ROOTS}; do [ ! -f $folder/systemd/system/{NODE_UNITS[0]} ] || unit={NODE_UNITS[0]}; done
-    return
-  fi
-  # Discovery binds etcd_unit: a host may have both kubeadm's etcd and a unit. A file set aside may be no manifest.
-  [ -n "$etcd_unit" ] || {{ IFS= read -rd '' text < {KUBEADM.aside}; }} 2>/dev/null
-  if [[ $etcd_unit == {KUBELET} || -z $etcd_unit && (-f {KUBEADM.manifest} || -f {KUBEADM.parked} ||
-    $text == *containers*hostPath*) ]]; then
-    kind=static-pod unit={KUBELET} {_use_profile(KUBEADM)}
-    return
-  fi
-  for folder in {_UNIT_ROOTS}; do  # a masked unit is a link to /dev/null, so -f fails
-    [ ! -f $folder/systemd/system/{CONTAINER} ] || {{ kind=container unit={CONTAINER}; }}
-  done
-}}
-show_unit() {{  # `systemctl show` for etcd's unit. A launcher's unit does not describe etcd, so only the user is printed then.
-  if [ $kind != data-only ]; then systemctl show "$unit" "$@"
-  elif [ -n "$etcd_user" ]; then printf '%s\\n' "User=$etcd_user" LoadState=loaded
-  fi
-}}
-unit_reports_readiness() {{ [ $kind = service ]; }}
-has_own_unit() {{ [[ $kind = service || $kind = container ]]; }}
-is_run_by_kubelet() {{ [ $kind = static-pod ]; }}
-implies_control_plane() {{ [ $profile = kubeadm ]; }}
-has_inspectable_image() {{ [[ $profile = kubeadm || $kind = compose || $etcd_engine = docker ]]; }}  # it tells the version
-"""
+FIND = shell_script("hosts/launchers/facts/find_runtime.sh") + assign(
+    usual_service=SERVICE,
+    container_service=CONTAINER,
+    docker_service=containers.DOCKER,
+    kubelet_service=KUBELET,
+    enterprise_node_service=NODE_UNITS[0],
+    origin_node_service=NODE_UNITS[1],
+    openshift_pods=PODS,
+    openshift_manifest=MANIFEST,
+    openshift_parked=PARKED,
+    openshift_aside=ASIDE,
+    kubeadm_pods=KUBEADM.directory,
+    kubeadm_manifest=KUBEADM.manifest,
+    kubeadm_parked=KUBEADM.parked,
+    kubeadm_aside=KUBEADM.aside,
+)
 """Shell: `find_runtime` sets `kind` and `unit`. For a static pod, the unit is the node service; for Compose, Docker's.
 
 It also sets `profile`, `pod_dir`, `pod_manifest`, `pod_parked` and `pod_aside` from the pod's `PodProfile`.
@@ -108,96 +82,32 @@ def is_workload(process: str) -> str:
     """Return a shell test for whether a process, given as a shell word for /proc/PID, belongs to an ordinary pod.
 
     A node of kubeadm may run other etcd clusters as workloads. Unlike its own etcd, they have their own network.
+    `beside_etcd` in tool.sh has the same test, because it can call no helper.
     """
     own, hosts = f"{process}/ns/net", "/proc/1/ns/net"
     return f"[[ $etcd_unit == {KUBELET} && ! {own} -ef {hosts} && -e {own} && -e {hosts} ]]"
 
 
-TOOL = f"""{FIRST_ARGUMENT}
-beside_etcd() {{  # prints the path of program $1 in the root of a running etcd; with $2, only in a container
-  local comm name asked folder other
-  for comm in /proc/[0-9]*/comm; do
-    {{ read -r name < "$comm"; }} 2>/dev/null && [ "$name" = etcd ] || continue
-    [ -z "$2" ] || ! [ "${{comm%comm}}root" -ef / ] || continue
-    ! {is_workload("${comm%/comm}")} || continue
-    for other in ${{2:+$etcd_neighbours}}; do ! grep -qsF "/$other" "${{comm%comm}}cgroup" || continue 2; done
-    asked_for "$comm"
-    case ${{2:+$asked}} in {PROXIES}) continue;; esac  # a proxy may use another image
-    for folder in {BIN_DIRECTORIES}; do
-      [ -x "${{comm%comm}}root/$folder/$1" ] && echo "${{comm%comm}}root/$folder/$1" && return
-    done
-  done
-  return 1
-}}
-tool() {{  # prints the path of etcd, etcdctl or etcdutl: that of the member's image, else the host's
-  local discovered=$1_path
-  [ ! -x "${{!discovered}}" ] || {{ echo "${{!discovered}}"; return; }}
-  # What the host's distribution packages may be years older than the image.
-  if [[ -n $etcd_image || " {" ".join(IMAGE_UNITS)} " == *" $etcd_unit "* ]]; then
-    [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
-    if discovered=$(beside_etcd "$1" apart); then  # it may need libraries that only the image has
-      ! type -P "$1" > /dev/null || "$discovered" --help &> /dev/null || discovered=$(type -P "$1")
-      echo "$discovered"; return
-    fi
-    # Some images have no etcdutl. Before 3.6 their etcdctl does the same work, and has the member's version.
-    if [ "$1" = etcdutl ] && type -P etcdutl > /dev/null &&
-      {{ discovered={TOOLS}/etcdctl; [ -x $discovered ] || discovered=$(beside_etcd etcdctl apart); }}; then
-      [[ $(ETCDCTL_API=3 "$discovered" version 2>/dev/null) =~ 'etcdctl version: 3.'([6-9]|[1-9][0-9]) ]] || return 1
-    fi
-  fi
-  type -P "$1" && return
-  if [ -L "$etcd_path" ]; then  # only etcd itself may have been linked into PATH
-    discovered=$(readlink -f "$etcd_path"); discovered=${{discovered%/*}}/$1
-    [ ! -x "$discovered" ] || {{ echo "$discovered"; return; }}
-  fi
-  [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
-  beside_etcd "$1"
-}}
-"""
+TOOL = (
+    FIRST_ARGUMENT
+    + shell_script("hosts/launchers/facts/tool.sh")
+    + assign(
+        extracted_tools=TOOLS,
+        image_services=" ".join(IMAGE_UNITS),
+        image_bin_folders=BIN_DIRECTORIES,
+        kubelet_service=KUBELET,
+        proxy_subcommands=PROXIES,
+    )
+)
 """Shell: `tool NAME` prints the path of etcd or etcdctl.
 
 It does not ask the container engine, whose exit codes are unreliable. Use `etcd_binary` to find
 the etcd that the member runs.
 """
 
-ETCD = f"""
-of_image() {{  # after find_runtime; $1: ExecStart
-  [[ $kind != service && $kind != data-only ]] || [[ -n $etcd_image || $1 =~ (docker|podman)' 'run' ' ]]
-}}
-extracted_is_current() {{  # succeeds if the extracted etcd is from the currently configured image; $1: ExecStart
-  local of at text="$1 $etcd_image" separators=$'["\\',{{}}[:space:]]'
-  [ -x {TOOLS}/etcd ] && {{ read -r of < {TOOLS_IMAGE}; }} 2>/dev/null || return 1
-  [ -n "$of" ] || return 0  # the image was unknown at extraction, so there is nothing to compare
-  for at in $pod_manifest $pod_parked $pod_aside; do
-    [ $kind != static-pod ] || [ ! -f $at ] || {{ text=$(sed -E 's/(^|[[:space:]])#.*//' $at); break; }}
-  done
-  text=${{text//$separators/ }}
-  [[ " $text " == *" $of "* ]]
-}}
-etcd_binary() {{  # prints the path of the etcd that the next start runs; optional $1: the unit's ExecStart
-  local kind unit profile pod_dir pod_manifest pod_parked pod_aside path shown=$1
-  find_runtime
-  [ $# -gt 0 ] || shown=$(show_unit -p ExecStart 2>/dev/null)
-  if of_image "$shown"; then  # the host may have installed another etcd just for its etcdctl
-    if extracted_is_current "$shown"; then echo {TOOLS}/etcd; else beside_etcd etcd apart; fi
-    return
-  fi
-  [ ! -x "$etcd_path" ] || {{ echo "$etcd_path"; return; }}
-  while read -r path; do
-    [ -f "$path" ] && [ -x "$path" ] && echo "$path" && return
-  done < <(grep '^ExecStart=' <<< "$shown" | grep -oE '/[^][ ;"]*/etcd(-?v?[0-9][0-9.]*)?\\b')
-  # A shell in ExecStart searches systemd's PATH. Without a unit, any etcd is the best guess.
-  if [[ $shown == *'argv[]='* ]] && (PATH={SYSTEMD_PATH}; type -P etcd); then return; fi
-  tool etcd
-}}
-etcd_version() {{  # prints the version that binary $1 reports, or nothing
-  local output
-  output=$("$1" --version 2>/dev/null)
-  [[ $output == *'etcd Version: '* ]] || return 0
-  output=${{output#*'etcd Version: '}}
-  printf %s "${{output%%$'\\n'*}}"
-}}
-"""
+ETCD = shell_script("hosts/launchers/facts/etcd_binary.sh") + assign(
+    extracted_tools=TOOLS, extracted_image_note=TOOLS_IMAGE, systemd_search_path=SYSTEMD_PATH
+)
 """Shell: `etcd_binary` prints the path of the etcd that the next start runs. Needs `FIND` and `TOOL`.
 
 It returns 1 if that binary is in an image and is not available on the host.
@@ -212,44 +122,8 @@ LOG = (
     FIND
     + containers.ENGINE
     + shell_script("hosts/launchers/facts/launcher_log.sh")
-    + f"""
-pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
-  local files id
-  mapfile -t files < <(ls -1trLd {POD_LOGS}/*.log {POD_LOGS}/*.log.*[0-9] 2>/dev/null)
-  if [ -f "${{files[0]}}" ]; then
-    tail -q -n "$1" "${{files[@]}}" 2>/dev/null | tail -n "$1" | sed -E 's/^([^ ]+) std(out|err) [FP] /\\1 /'
-  elif type -P crictl > /dev/null; then  # the kubelet's podLogsDir is elsewhere
-    id=$(timeout -k 1 5 crictl ps --all --latest --quiet --name '^etcd$' --label io.kubernetes.pod.namespace=kube-system \\
-      2>/dev/null) && [ -n "$id" ] &&
-      timeout -k 1 5 crictl logs --timestamps --tail "$1" "$id" 2>&1
-  fi
-}}
-timed_log() {{  # prints the last $1 lines, each after its time
-  find_runtime
-  case $kind-$profile in
-    data-only-*) launcher_log "$1";;
-    compose-*) service_log --timestamps --tail "$1";;
-    static-pod-kubeadm) pod_log "$1";;
-    static-pod-*) timeout -k 1 5 master-logs etcd etcd --timestamps --tail "$1" 2>&1;;
-    *) timeout -k 1 5 journalctl -u "$unit" -n "$1" --no-pager --all -o short-iso;;
-  esac
-}}
-last_logged() {{  # prints the newest of the last $1 lines that matches $2, after its time
-  find_runtime
-  has_own_unit || {{ timed_log "$1" | grep -E "$2" | tail -n 1; return; }}
-  timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n "$1" 2>/dev/null | grep -m 1 -E "$2"
-}}
-etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
-  find_runtime
-  case $kind-$profile in
-    data-only-*) launcher_log "$1" | cut -d ' ' -f 2-;;
-    compose-*) service_log --tail "$1";;
-    static-pod-kubeadm) pod_log "$1" | sed -E 's/^[0-9]{{4}}-[^ ]+ //';;
-    static-pod-*) timeout -k 1 5 master-logs etcd etcd --tail "$1" 2>&1;;
-    *) timeout -k 1 5 journalctl -u "$unit" -n "$1" --no-pager -o cat;;
-  esac
-}}
-"""
+    + shell_script("hosts/launchers/facts/etcd_log.sh")
+    + assign(pod_logs_glob=POD_LOGS)
 )
 """Shell: `etcd_log LINES` prints the end of etcd's service log. `timed_log` and `last_logged` add the times."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
@@ -11,7 +10,7 @@ from typing import Any, cast
 from requorum.common.parsing.secrets import redact_arguments
 from requorum.common.parsing.unit_state import read_file_state
 from requorum.common.parsing.urls import HIDDEN
-from requorum.common.shell import shell_script
+from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.etcd.config.values import FALSE_SPELLINGS, FORCE_MENTIONED, FORCE_TURNED_OFF
@@ -25,11 +24,9 @@ from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
 from requorum.hosts.launchers.facts.runtime import (
-    CONTAINER,
     FIND,
     FORCE_SHELL,
     MASTER_CONFIG,
-    PODS,
     SERVICE,
     Kind,
     RuntimeFacts,
@@ -49,100 +46,34 @@ MANAGER = "systemd's own environment (systemctl unset-environment ETCD_FORCE_NEW
 NOT_AT_BOOT = ("disabled", "masked", "masked-runtime")
 """The values of UnitFileState with which systemd does not start a unit at boot."""
 
-_IDENTITY_VARIABLES = "NAME|DATA_DIR|WAL_DIR|INITIAL_[A-Z_]*|[A-Z_]*URLS|[A-Z_]*FILE"
 _FLAG = re.compile(r"--?(name|data-dir|wal-dir|initial-[a-z-]+|[a-z-]*urls|[a-z-]*file)(?:=| +)(\S*)")
-_PROPERTIES = (
-    "LoadState,ActiveState,SubState,UnitFileState,MainPID,Result,"
-    "FragmentPath,DropInPaths,ExecStart,EnvironmentFiles,User"
-)
+_ANY_UNIT = RuntimeFacts(unit="%s")
+"""Its paths are formats for `printf`, because only the script knows the name of the unit."""
 _READ = (
     "#: detect what runs etcd and how it is started\n"
     + FIND
     + FORCE_SHELL
     + IS_RUNNING
     + MUST
-    + f"""
-find_runtime
-ours="{FORCE.replace(NAME, "$unit")} {FORCE_ENVIRONMENT}"
-in_conf=  # set if Requorum forces through etcd.conf or the manifest, as it does for containers and pods
-[ $kind = service ] || ! forced_by_us || in_conf=yes
-text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LINES) + 1} "$1"; else cat "$1"; fi; }}
-echo "Runtime=$kind $unit"
-[ -z "$etcd_image" ] || printf '%s\\n' "Image=$etcd_image" "Container=$etcd_container"
-[ -z "$etcd_forced_in" ] || echo "Forces=$etcd_forced_in"
-force_turned_off={shlex.quote(FORCE_TURNED_OFF)} force_mentioned={shlex.quote(FORCE_MENTIONED)}
-"""
-    + r"""
-inspect_files() {  # prints which files force a new cluster or select a YAML configuration
-  local file words
-  for file in $(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null); do  # skip the rest cheaply
-    [[ -f $file && " $ours " != *" $file "* && $file != /run/requorum-force.d/* ]] || continue
-    ! [ "$file" -ef "$etcd_forced_in" ] || continue
-    [[ $file != */systemd/generator/* || $etcd_config_files != *.container* ]] || continue  # Quadlet's source counts
-    words=$(text "$file" | grep -vE '^[[:space:]]*([#;]|$)' | sed -E "s/$force_turned_off//Ig")
-    grep -qiE "$force_mentioned" <<< "$words" && echo "Forces=$file"
-    grep -qE -- "--?config-file|ETCD_CONFIG_FILE=[\"']?[^\"' ]" <<< "$words" && echo "ConfigFile=$file"
-  done
-}
-"""
-    + f"""
-other_units() {{  # prints other etcd units that are active or enabled; one systemctl call, as each is slow
-  local line one=0 units=({SERVICE} {CONTAINER})
-  [ $kind != container ] || units=({SERVICE})
-  while IFS= read -r line; do
-    case $line in
-      '') one=$((one + 1));;
-      ActiveState=active|ActiveState=activating|UnitFileState=enabled*)
-        [[ " $etcd_neighbours " == *" ${{units[one]}} "* ]] || echo "Beside=${{units[one]}}";;
-    esac
-  done < <(systemctl show "${{units[@]}}" --no-pager -p ActiveState -p UnitFileState)
-}}
-units() {{
-# systemd 219 has no BindPaths, and exits with 1 if it is asked for an unknown property.
-shown=$(systemctl show "$unit" --no-pager -p {_PROPERTIES},BindPaths) ||
-  shown=$(must systemctl show "$unit" --no-pager -p {_PROPERTIES}) || exit
-"""
-    + r"""
-printf '%s\n' "$shown"
-files= environment=
-while IFS= read -r line; do
-  case $line in
-    FragmentPath=*|DropInPaths=*) files+=" ${line#*=}";;
-    EnvironmentFile=*' ('*|EnvironmentFiles=*' ('*) line=${line#*=}; environment+=" ${line% (*}";;
-  esac
-done <<< "$shown"
-# Include files that systemd has not loaded yet: the next daemon-reload will.
-printf -v folders '%s ' {/etc,/run,/usr/lib}/systemd/{system/"$unit"{,.d/*.conf},system.conf{,.d/*.conf}}
-inspect_files $(readlink -e $files $environment $folders | sort -u)
-after=
-for file in $environment; do  # in this order; the last one wins
-"""
-    + f"""  [ "$file" != {PATH} ] || {{ after=yes; continue; }}
-  [[ -n $after && -f $file && " $ours " != *" $file "* ]] || continue
-  sed -nE "s!^[[:space:]]*ETCD_({_IDENTITY_VARIABLES})=.*!Overrides=ETCD_\\1 in $file!p" "$file"
-done
-systemctl show-environment |
-  sed -nE "/^ETCD_FORCE_NEW_CLUSTER=({"|".join(FALSE_SPELLINGS)})?\\$/d; s/^ETCD_FORCE_NEW_CLUSTER=.*/Forces={MANAGER}/p"
-[[ -e ${{ours%% *}} ]] && echo OurForce=yes
-[[ -e {FENCE.replace(NAME, "$unit")} ]] && echo OurFence=yes
-# A master with the manifest directory (3.10 and later) runs etcd as a static pod, so its manifest must be missing.
-# An unused etcd unit may exist, installed with etcdctl. The unit is the real etcd if a recovery stopped it, or if the
-# API server is a unit too: an interrupted upgrade from 3.9, or an operator's own pods, also create that directory.
-[[ $kind = service && -d {PODS} && -f {MASTER_CONFIG} ]] && {{ [[ $shown =~ LoadState=(masked|not-found) ]] ||
-  {{ [[ $shown =~ UnitFileState=disabled && $shown =~ ActiveState=(inactive|failed) &&
-      ! -e {FENCE.replace(NAME, "$unit")} && ! -e {marker.PATH} ]] &&
-    ! systemctl show {{atomic-openshift,origin}}-master-api.service -p LoadState | grep -q '=loaded$'; }}; }} && echo Astray=yes
-}}
-"""
     + pod_facts.FUNCTION
     + compose_state.FUNCTION
     + shell_script("hosts/launchers/facts/launcher_state.sh")
-    + """
-case $kind in static-pod) static_pod;; compose) compose_service;; data-only) launcher_state; exit 0;; *) units;; esac
-[ $kind = service ] || other_units
-[ -z "$in_conf" ] || echo OurForce=yes
-true
-"""
+    + shell_script("hosts/launchers/facts/unit_state.sh")
+    + shell_script("hosts/launchers/facts/service.sh")
+    + assign(
+        usual_conf=PATH,
+        master_config=MASTER_CONFIG,
+        recovery_marker=marker.PATH,
+        fence_path_format=_ANY_UNIT.fence,
+        force_path_format=_ANY_UNIT.force,
+        force_environment=FORCE_ENVIRONMENT,
+        force_lines_bytes=len(FORCE_LINES),
+        force_turned_off=FORCE_TURNED_OFF,
+        force_mentioned=FORCE_MENTIONED,
+        false_spellings="|".join(FALSE_SPELLINGS),
+        manager_environment=MANAGER,
+    )
+    + "print_runtime_state\n"
 )
 """Print the runtime and its state.
 

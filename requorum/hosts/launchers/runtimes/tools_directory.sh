@@ -1,44 +1,56 @@
 # shellcheck shell=bash
 # Create and remove the directory for the programs of etcd's image.
 #
-# Invariant: callers use one path. If programs cannot run there, as on a noexec /var, it is a link to another directory.
-# The link is created first and removed last, so an interrupted run leaves nothing that the next one cannot find.
+# Invariant: callers use one path. If programs cannot run there, as on a noexec /var, it is a link
+# to another directory. The link is created first and removed last, so an interrupted run leaves
+# nothing that the next one cannot find.
 #
-# It needs `beside_etcd` from hosts/launchers/facts/runtime.py.
+# This needs `beside_etcd` from facts/tool.sh.
 
 other_places=(/usr/local/lib /opt /usr/lib /srv /root /run)
 
-nearest_directory() {  # prints directory $1, or its nearest parent that exists
+# Print a directory, or its nearest parent that exists.
+nearest_directory() {
     local path=$1
-    until [ -d "$path" ]; do path=$(dirname "$path"); done
+    until [ -d "$path" ]; do
+        path=$(dirname "$path")
+    done
     echo "$path"
 }
 
-is_protected() {  # succeeds if no other user can replace directory $1, or what it contains
+# Succeed if no other user can replace a directory, or what it contains. Root runs programs from it.
+is_protected() {
     local path=$1 owner mode
     while read -r owner mode < <(stat -c '%u %a' "$path"); do
-        (((owner == 0 || owner == EUID) && (8#$mode & 8#022) == 0)) || return 1
-        [ "$path" != / ] || return 0
+        ((owner == 0 || owner == EUID)) || return 1
+        # Neither the group nor others may write.
+        (((8#$mode & 8#022) == 0)) || return 1
+        [ "$path" = / ] && return 0
         path=$(dirname "$path")
     done
     return 1
 }
 
-tools_size() {  # prints the bytes that the image's programs take; 0 if no container is running
+# Print the bytes that the image's programs take, or 0 if no container is running.
+tools_size() {
     local name path size total=0
     for name in etcd etcdctl etcdutl; do
-        path=$(beside_etcd "$name" apart) && size=$(stat -L -c %s "$path" 2> /dev/null) && total=$((total + size))
+        path=$(beside_etcd "$name" apart) || continue
+        size=$(stat -L -c %s "$path" 2> /dev/null) || continue
+        total=$((total + size))
     done
     echo "$total"
 }
 
-try_place() (  # fails, and prints why, unless directory $1 has $2 bytes free and a program that is copied there runs
-    read -r blocks block_size < <(stat -f -c '%f %S' "$1")
-    if ((blocks * block_size < $2)); then
-        echo "less than $(($2 / 1000000 + 1)) MB is free"
+# Fail, and print why, unless a directory has room and a program that is copied there runs.
+try_place() (
+    local directory=$1 needed_bytes=$2
+    read -r blocks block_size < <(stat -f -c '%f %S' "$directory")
+    if ((blocks * block_size < needed_bytes)); then
+        echo "less than $((needed_bytes / 1000000 + 1)) MB is free"
         exit 1
     fi
-    probe=$1/requorum-probe.$BASHPID
+    probe=$directory/requorum-probe.$BASHPID
     trap 'rm -f "$probe" 2> /dev/null' EXIT
     if ! error=$(install -m 0700 "$BASH" "$probe" 2>&1); then
         echo "it cannot be written to (${error##*: })"
@@ -50,12 +62,13 @@ try_place() (  # fails, and prints why, unless directory $1 has $2 bytes free an
     fi
 )
 
-choose_tools_directory() {  # prints $1 or the directory that it must link to. If there is none, it fails and prints why.
-    local needed place reason reasons
+# Print the path itself, or the directory that it must link to. If there is none, fail and say why.
+choose_tools_directory() {
+    local path=$1 needed place reason reasons
     needed=$(tools_size)
-    place=$(nearest_directory "${1%/*}")
+    place=$(nearest_directory "${path%/*}")
     if reason=$(try_place "$place" "$needed"); then
-        echo "$1"
+        echo "$path"
         return
     fi
     reasons="$place: $reason"
@@ -66,7 +79,7 @@ choose_tools_directory() {  # prints $1 or the directory that it must link to. I
         elif [[ $(stat -f -c %T "$place") =~ ^(nfs|cifs|smb|ceph) ]]; then
             reason="other hosts may share it"
         elif reason=$(try_place "$place" "$needed"); then
-            echo "$place/requorum-extracted-${1##*/}"
+            echo "$place/requorum-extracted-${path##*/}"
             return
         fi
         reasons+=$'\n'"$place: $reason"
@@ -75,18 +88,24 @@ choose_tools_directory() {  # prints $1 or the directory that it must link to. I
     return 1
 }
 
-remove_tools_directory() {  # removes $1, and the directory that `create_tools_directory` has linked it to
-    local name=${1##*/} target
-    if target=$(readlink "$1") && [[ $target == /*/requorum-extracted-"$name" ]]; then
+remove_tools_directory() {
+    local path=$1
+    local name=${path##*/} target
+    # The target of a link is removed only if its name shows that Requorum has created it.
+    if target=$(readlink "$path") && [[ $target == /*/requorum-extracted-"$name" ]]; then
         rm -rf --one-file-system -- "$target" || return 1
     fi
-    rm -rf --one-file-system -- "$1"
+    rm -rf --one-file-system -- "$path"
 }
 
-create_tools_directory() {  # creates $1 in the place $2, which `choose_tools_directory` has printed
-    mkdir -p "${1%/*}" || return 1
-    if [ "$2" != "$1" ]; then
-        ln -sT "$2" "$1" && sync "${1%/*}" && rm -rf --one-file-system -- "$2" || return 1
+# Create the directory in the place that `choose_tools_directory` has printed.
+create_tools_directory() {
+    local path=$1 place=$2
+    mkdir -p "${path%/*}" || return 1
+    if [ "$place" != "$path" ]; then
+        ln -sT "$place" "$path" || return 1
+        sync "${path%/*}" || return 1
+        rm -rf --one-file-system -- "$place" || return 1
     fi
-    mkdir -m 0755 "$2"
+    mkdir -m 0755 "$place"
 }

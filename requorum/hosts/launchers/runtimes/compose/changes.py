@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 import yaml
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
@@ -33,30 +34,16 @@ _RUNNING = "-f status=running -f status=restarting -f status=paused"
 _STOPPED = "-f status=created -f status=exited -f status=dead"
 _COPIES = posixpath.dirname(FORCE_CONFIG)
 
-_FUNCTIONS = f"""{ENGINE}{IS_RUNNING}{UPDATE_POLICY}
-has_container() {{ local ids; docker_is_up && ids=$(service_ids "$@") && [ -n "$ids" ]; }}
-has_no_container() {{ local ids; docker_is_up && ids=$(service_ids "$@") && [ -z "$ids" ]; }}
-policies() {{
-  local ids
-  docker_is_up && ids=$(service_ids) || return 1
-  [ -z "$ids" ] || ask_docker container inspect -f '{{{{with .HostConfig.RestartPolicy}}}}{{{{or .Name "no"}}}}'\\
-'{{{{if .MaximumRetryCount}}}}:{{{{.MaximumRetryCount}}}}{{{{end}}}}{{{{end}}}}' $ids
-}}
-set_policy() {{  # $1: the policy; the other arguments select the containers
-  local ids
-  ids=$(service_ids "${{@:2}}") && {{ [ -z "$ids" ] || update_policy "$1" $ids; }}
-}}
-"""
-_IS_SETTING_UP = f"""
-is_setting_up() {{  # succeeds while Bitnami's script runs, whose etcd is about to be stopped again
-  local process name
-  for process in /proc/[0-9]*; do
-    {{ read -r name < $process/comm; }} 2>/dev/null && [ "$name" = {posixpath.basename(bitnami.SETUP_SCRIPT)} ] &&
-      [ $process/root{bitnami.DATA_DIR} -ef "$etcd_data_dir" ] && return
-  done
-  return 1
-}}
-"""
+_FUNCTIONS = (
+    ENGINE
+    + IS_RUNNING
+    + UPDATE_POLICY
+    + shell_script("hosts/launchers/runtimes/compose/containers.sh")
+    + assign(running_container_filters=_RUNNING)
+)
+_IS_SETTING_UP = shell_script("hosts/launchers/runtimes/compose/bitnami.sh") + assign(
+    bitnami_setup_name=posixpath.basename(bitnami.SETUP_SCRIPT), bitnami_data_dir=bitnami.DATA_DIR
+)
 _NEEDS_DOCKER = (
     'docker_is_up || { echo "Docker is not running. Rerun to see how to start it safely." >&2; return 1; }\n'
 )
@@ -64,20 +51,13 @@ _NEEDS_DOCKER = (
 
 def _define_recreate(project: Project) -> str:
     """Return the shell function `recreate OPTION`, which replaces the container, with the force if it is enabled."""
-    up = f'up "$1" --no-deps --no-build --force-recreate $pull {quote(project.service)}'
-    return f"""recreate() {{
-  local ids pull=
-  ids=($(service_ids)) || return 1
-  # An interrupted replacement leaves a second container, which has never run and whose name Compose needs.
-  [[ ${{#ids[@]}} -lt 2 || $(service_ids -f status=created) != "$ids"* ]] || ask_docker rm "$ids" || return 1
-  # With `pull_policy: always`, Compose would upgrade etcd, or fail without its registry.
-  ! ask_docker image inspect "$etcd_image" &> /dev/null || [[ $(docker compose up --help) != *'--pull '* ]] ||
-    pull=--pull=never
-  if [ -e {FORCE} ]; then timeout -k 5 {_CREATE_SECONDS} {project.command(FORCE)} {up}
-  else timeout -k 5 {_CREATE_SECONDS} {project.command()} {up}
-  fi < /dev/null
-}}
-"""
+    timeout = f"timeout -k 5 {_CREATE_SECONDS}"
+    return (
+        shell_script("hosts/launchers/runtimes/compose/recreate.sh")
+        + assign(compose_force=FORCE, recreated_service=project.service)
+        + f'run_compose() {{ {timeout} {project.command()} "$@"; }}\n'
+        + f'run_forced_compose() {{ {timeout} {project.command(FORCE)} "$@"; }}\n'
+    )
 
 
 @dataclass(frozen=True)
@@ -88,16 +68,15 @@ class StopService(StopEtcd):
         return f"docker stop -t {self.patience:g} {quote(self.container)}"
 
     def test(self) -> str:
-        return f"{_FUNCTIONS}! etcd_lives && has_no_container {_RUNNING}"
+        return f"{_FUNCTIONS}is_compose_service_stopped"
 
     def act(self) -> str:
-        return f"""{_NEEDS_DOCKER}{CLOSE_STALLED}
-found() {{ echo "An etcd process is still running. Stop an etcd outside the container by hand."; }}
-ids=$(service_ids) || return 1
-[ -n "$ids" ] || return 0
-timeout -k 1 {self.seconds:g} docker stop -t {self.patience:g} $ids & stopping=$!
-while kill -0 $stopping 2>/dev/null; do close_stalled; sleep 0.1; done
-wait $stopping"""
+        return (
+            _NEEDS_DOCKER
+            + CLOSE_STALLED
+            + shell_script("hosts/launchers/runtimes/compose/stop.sh")
+            + call("stop_compose_service", f"{self.patience:g}", f"{self.seconds:g}")
+        )
 
 
 @dataclass(frozen=True)
@@ -205,22 +184,24 @@ class StartService(Start):
         return f"{functions}etcd_lives && ! is_setting_up && {serves}has_container -f status=running"
 
     def act(self) -> str:
-        seconds = int(self.patience)
-        return f"""{_NEEDS_DOCKER}{self.define_is_receiving()}{WATCH_LOG}{_define_recreate(self.project)}
-[[ ! -e {FENCE} || -e {FORCE} ]] || {{ echo "etcd is fenced by {FENCE}." >&2; return 1; }}
-{{ etcd_lives && has_container -f status=running; }} || recreate -d || return 1
-end=$((SECONDS + {seconds})) starts=1
-is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
-has_ended() {{  # A joiner may exit until every peer knows of it, so one without a restart policy is started again.
-  ! etcd_lives && has_no_container {_RUNNING} || return 1
-  [ -e {FORCE} ] || [ $((++starts)) -gt {FAILURES} ] || ! ask_docker start $(service_ids)
-}}
-{self.exit_if_stalled(has_failed="! etcd_lives")}until holds; do
-  if [ $SECONDS -lt {bitnami.SETUP_SECONDS} ] && is_setting_up; then end=$((SECONDS + {seconds})); fi
-  if has_ended || keeps_failing || is_late; then show_failure; return 1; fi
-  sleep 0.1
-done
-[ ! -e {FORCE} ] || {{ rm -rf {FORCE} {_COPIES} {FENCE} && sync {posixpath.dirname(FENCE)}; }}"""
+        return (
+            _NEEDS_DOCKER
+            + self.define_is_receiving()
+            + WATCH_LOG
+            + _define_recreate(self.project)
+            + shell_script("hosts/launchers/runtimes/compose/start.sh")
+            + assign(
+                compose_fence=FENCE,
+                compose_force=FORCE,
+                compose_force_copies=_COPIES,
+                compose_patience=int(self.patience),
+                compose_most_starts=FAILURES,
+                bitnami_setup_seconds=bitnami.SETUP_SECONDS,
+            )
+            + "launch_compose_service || return 1\n"
+            + self.exit_if_stalled(has_failed="! etcd_lives")
+            + "await_compose_service"
+        )
 
     @property
     def seconds(self) -> float:

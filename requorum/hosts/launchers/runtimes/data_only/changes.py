@@ -13,9 +13,9 @@ A launcher's script may also add or remove members, so every start is behind the
 from __future__ import annotations
 
 import base64
-import shlex
 from dataclasses import dataclass, field
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.storage.wal import sandbox_log
 from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
@@ -29,9 +29,13 @@ from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.scripts.notes import DELETION_NOTE
 
 _NOTICE = "Requorum keeps etcd from starting with this file, and removes it when this member may run again."
-_FUNCTIONS = f"""{LAUNCH}{ONLY_OPEN}{CLOSE_STALLED}
-fence_text={quote(_NOTICE)} deletion_note={DELETION_NOTE}
-"""
+_FUNCTIONS = (
+    LAUNCH
+    + ONLY_OPEN
+    + CLOSE_STALLED
+    + shell_script("hosts/launchers/runtimes/data_only/fence.sh")
+    + assign(fence_text=_NOTICE, deletion_note=DELETION_NOTE)
+)
 _SEGMENT_BYTES = 64_000_000
 """What etcd preallocates. A shorter segment would look truncated."""
 
@@ -83,10 +87,7 @@ class StopLauncher(StopEtcd):
         return f"{_FUNCTIONS}is_stopped"
 
     def act(self) -> str:
-        return f"""watch_data
-stop_member {quote(self.command)} {int(self.patience)} {int(self.seconds)} || return 1
-is_data_kept || {{ report_deletion "the member's data in $etcd_data_dir when etcd stopped"; return 1; }}
-[ -f "$etcd_fence" ] || report_deletion "the fence $etcd_fence\""""
+        return call("stop_fenced_member", self.command, int(self.patience), int(self.seconds))
 
 
 @dataclass(frozen=True)
@@ -107,8 +108,9 @@ class TryFence(ScriptChange):
         return '[ -n "$has_passed" ]'
 
     def act(self) -> str:
-        arguments = shlex.join([self.command, self.stop_command, START_OUTPUT, self.scripts])
-        return f"{_FUNCTIONS}{LOG}{MOVE_FUNCTIONS}try_fence {arguments} && has_passed=yes"
+        script = shell_script("hosts/launchers/runtimes/data_only/try_fence.sh")
+        trial = call("try_fence", self.command, self.stop_command, START_OUTPUT, self.scripts)
+        return f"{_FUNCTIONS}{LOG}{MOVE_FUNCTIONS}{script}{trial} && has_passed=yes"
 
 
 @dataclass(frozen=True)
@@ -129,19 +131,16 @@ class StartLauncher(Start):
         return f"{is_running} && serves" if self.serves else is_running
 
     def act(self) -> str:
-        seconds = int(self.patience)
-        arguments = shlex.join([self.command, self.stop_command, START_OUTPUT])
-        return f"""{self.define_is_receiving()}{WATCH_LOG}watch_data
-launch_member {arguments} || return 1
-end=$((SECONDS + {seconds}))
-is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
-{self.exit_if_stalled()}until holds; do
-  require_data_kept {quote(self.stop_command)} || return 1
-  if runs_on_other_data || keeps_failing || is_late; then show_failure; explain_start {arguments}; return 1; fi
-  sleep 0.1
-done
-lower_barrier
-require_data_kept {quote(self.stop_command)}"""
+        return (
+            self.define_is_receiving()
+            + WATCH_LOG
+            + shell_script("hosts/launchers/runtimes/data_only/start.sh")
+            + assign(launcher_start=self.command, launcher_stop=self.stop_command)
+            + assign(launcher_output=START_OUTPUT, launcher_patience=int(self.patience))
+            + "launch_member || return 1\n"
+            + self.exit_if_stalled()
+            + "await_launched_member"
+        )
 
     @property
     def seconds(self) -> float:
@@ -171,13 +170,13 @@ class WriteFirstWal(ScriptChange):
 
     def act(self) -> str:
         records = sandbox_log.encode_empty_log(self.member_id, self.cluster_id)
-        return f"""{IS_RUNNING}{MOVE_FUNCTIONS}
-data={quote(self.data_dir)} wal={quote(self.wal_dir)}
-new=$wal/requorum.tmp directories=("$data/member" "$data/member/snap" "$wal")
-[ -f "$etcd_fence" ] && ! etcd_lives || {{ echo "etcd is not fenced, so its WAL was not created" >&2; return 1; }}
-mkdir -p "${{wal%/*}}" && mkdir_like "$data" "${{directories[@]}}" && rm -f "$new" || return 1
-base64 -d <<< {base64.b64encode(records).decode()} > "$new" && truncate -s {_SEGMENT_BYTES} "$new" || return 1
-chown --reference="$data" "${{directories[@]}}" "$new" && chown -- {quote(self.owner)} "${{directories[@]}}" "$new" &&
-  chmod u+rwX,go= "${{directories[@]}}" "$new" || return 1
-if {LABELLED}; then chcon --reference="$wal/." "$new"; fi
-sync "$new" && mv -T "$new" "$wal/{sandbox_log.SEGMENT}" && sync "${{directories[@]}}" "$data" "${{wal%/*}}\""""
+        encoded = base64.b64encode(records).decode()
+        return (
+            IS_RUNNING
+            + MOVE_FUNCTIONS
+            + shell_script("hosts/launchers/runtimes/data_only/first_wal.sh")
+            + f"needs_wal_label() {{ {LABELLED}; }}\n"
+            + call(
+                "write_first_wal", self.data_dir, self.wal_dir, self.owner, sandbox_log.SEGMENT, _SEGMENT_BYTES, encoded
+            )
+        )

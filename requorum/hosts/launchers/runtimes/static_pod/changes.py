@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import ScriptChange, atomic_copy, quote
 from requorum.hosts.changes.config import force_only_once
 from requorum.hosts.changes.files import EditFile
@@ -16,7 +17,7 @@ from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
 from requorum.hosts.launchers.containers.pod_profile import OPENSHIFT, PodProfile
-from requorum.hosts.launchers.facts.runtime import FORCE_SHELL, MANIFEST, PARKED
+from requorum.hosts.launchers.facts.runtime import FORCE_SHELL, MANIFEST, PARKED, PROXIES
 
 EXIT_SECONDS = 120
 """The deadline for a pod to exit. The node service scans its directory every 20 s and gives a container 30 s."""
@@ -24,31 +25,17 @@ EXIT_SECONDS = 120
 RESTART_SECONDS = 60
 """A pod that has not restarted this long after an edit is not going to: the same 20 s and 30 s, plus a margin."""
 
-MEMBER_POD_PROCESSES = """
-member_pod_processes() {  # A workload's etcd has a network of its own, and `etcd gateway` runs outside the pods.
-  local process
-  for process in /proc/[0-9]*; do
-    is_own_etcd $process && [ $process/ns/net -ef /proc/self/ns/net ] && grep -qs kubepods $process/cgroup || continue
-    echo ${process#/proc/}
-  done
-}
-"""
-"""Shell: prints the processes of etcd's static pod. Any other etcd is not Requorum's to stop. Needs `IS_RUNNING`."""
+MEMBER_POD_PROCESSES = shell_script("hosts/launchers/runtimes/static_pod/pod_processes.sh") + assign(
+    proxy_subcommands=PROXIES
+)
+"""Shell: the functions that print the processes of etcd's static pod. Needs `IS_RUNNING`."""
 
-_SIGNAL_LATE = """
-signal_late() {  # signals the processes $@, depending on the time since $begun
-  [ "$last_signal" != KILL ] && [ $((SECONDS - begun)) -ge $([ -z "$last_signal" ] && echo 25 || echo 60) ] || return 0
-  last_signal=$([ -z "$last_signal" ] && echo TERM || echo KILL)
-  echo "etcd is still running $((SECONDS - begun)) s after its manifest changed. Sending SIG$last_signal."
-  kill -s "$last_signal" "$@" 2>/dev/null
-}
-begun=$SECONDS last_signal=
-"""
-"""Shell: `signal_late PID...` sends SIGTERM after 25 s and SIGKILL after 60 s.
+_NODE_SERVICE = shell_script("hosts/launchers/runtimes/static_pod/node_service.sh") + assign(
+    pod_term_seconds=25, pod_kill_seconds=60
+)
 
-A node service that has not reached an API server since it started stops no pod ("skipping delete because sources aren't
-ready yet", Kubernetes issue 59275), and without a quorum no API server starts. It does not restart such a pod either.
-"""
+_BACK_OFF_SECONDS = 15
+"""The node service is restarted if etcd has no process this long after its manifest has returned."""
 
 SETTLE_SECONDS = 5
 """How long etcd must stay gone after a signal or a crash. A container that the node service restarts is back within 2 s."""
@@ -56,24 +43,8 @@ SETTLE_SECONDS = 5
 
 def define_move(profile: PodProfile) -> str:
     """Return the shell function `move_manifest DESTINATION`."""
-    home, parked, aside = profile.places
-    return f"""
-move_manifest() {{  # renames the manifest to $1 from wherever it is, and never overwrites another
-  local from
-  for from in {home} {parked} {aside}; do
-    [ "$from" != "$1" ] && [ -f "$from" ] || continue
-    [ "$from" != {aside} ] || [ ! -f "$1" ] || continue  # an old copy left by an operator
-    [ ! -e "$1" ] || {{
-      echo "There are two etcd manifests: $from and $1. Compare them and remove one." >&2; return 1; }}
-    mkdir -p "$(dirname "$1")" && [ "$(stat -c %d "$from")" = "$(stat -c %d "$(dirname "$1")")" ] || {{
-      echo "Cannot move $from atomically: $(dirname "$1") must be on the same file system." >&2; return 1; }}
-    mv -T "$from" "$1" && sync "$(dirname "$1")" "$(dirname "$from")" || return 1
-    [ "$from" = {home} ] || rmdir "$(dirname "$from")" 2>/dev/null
-    return 0
-  done
-  [ -f "$1" ] || {{ echo "There is no etcd manifest at {home} or $1." >&2; return 1; }}
-}}
-"""
+    places = assign(manifest_home=profile.manifest, manifest_parked=profile.parked, manifest_aside=profile.aside)
+    return shell_script("hosts/launchers/runtimes/static_pod/move_manifest.sh") + places
 
 
 def after_move_out(facts: HostFacts, to: str) -> HostFacts:
@@ -92,14 +63,6 @@ def after_move_back(facts: HostFacts, *, serves: bool) -> HostFacts:
 
 
 _MOVE = define_move(OPENSHIFT)
-
-
-def _require_node_service(node: str) -> str:
-    return f"""systemctl is-active -q {node} || {{
-  echo "{node} is $(systemctl show {node} -p ActiveState | cut -d= -f2). Only this service starts and stops static pods. Run:" >&2
-  printf '  %s\\n' "systemctl start {node}" "journalctl -u {node}" >&2
-  return 1
-}}"""
 
 
 @dataclass(frozen=True)
@@ -121,32 +84,15 @@ class ParkManifest(ScriptChange):
         return f"{IS_RUNNING}\n[ ! -e {MANIFEST} ] && [ -f {self.to} ] && ! etcd_lives"
 
     def act(self) -> str:
-        return f"""{_MOVE}{CLOSE_STALLED}{MEMBER_POD_PROCESSES}
-may_start=yes  # the node service finishes a start that it has begun, even without the manifest
-if etcd_lives; then
-{_require_node_service(self.node)}
-  [ ! -d "${{etcd_wal_dir:-/}}" ] || may_start=  # without a WAL, this process may be part of a crash loop
-fi
-[ -n "$may_start" ] && [ -f {MANIFEST} ] && systemctl is-active -q {self.node} || may_start=
-move_manifest {quote(self.to)} || return 1
-{_SIGNAL_LATE}
-seen=$SECONDS
-until holds && {{ [ -z "$last_signal$may_start" ] || [ $((SECONDS - seen)) -ge {SETTLE_SECONDS} ]; }}; do
-  if etcd_lives; then
-    seen=$SECONDS
-    pods=$(member_pod_processes)
-    [ -z "$pods" ] || signal_late $pods
-  fi
-  if [ $((SECONDS - begun)) -gt {EXIT_SECONDS} ]; then
-    echo "etcd is still running {EXIT_SECONDS} s after its manifest was moved to {self.to}:" \\
-      "$(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null | tr '\\n' ' ')" >&2
-    echo "If it was started outside the pods, kill it by hand. Otherwise read the node service's log:" >&2
-    echo "  journalctl -u {self.node}" >&2
-    return 1
-  fi
-  close_stalled
-  sleep 0.1
-done"""
+        return (
+            _MOVE
+            + _NODE_SERVICE
+            + CLOSE_STALLED
+            + MEMBER_POD_PROCESSES
+            + shell_script("hosts/launchers/runtimes/static_pod/park_manifest.sh")
+            + assign(pod_exit_seconds=EXIT_SECONDS, pod_settle_seconds=SETTLE_SECONDS)
+            + call("park_manifest", self.node, self.to)
+        )
 
     @property
     def seconds(self) -> float:
@@ -178,26 +124,19 @@ class StartPod(Start):
         return f"{SERVES}{IS_RUNNING}\n[ -f {MANIFEST} ] && etcd_lives{' && serves' if self.serves else ''}"
 
     def act(self) -> str:
-        return f"""{_MOVE}{WATCH_LOG}
-{self.define_is_receiving()}trap '' PIPE  # the connection may be lost, and --force-new-cluster must still be removed
-{_require_node_service(self.node)}
-move_manifest {MANIFEST} || return 1
-begun=$SECONDS restarted=
-until holds; do
-  if [ -z "$restarted" ] && [ $((SECONDS - begun)) -ge 15 ] && ! etcd_lives; then
-    restarted=yes
-    echo "etcd has not started 15 s after its manifest was moved back. Restarting {self.node} to end any back-off." \\
-      "It may also be waiting for an API server that has no etcd yet, about 30 s per request."
-    systemctl restart {self.node}
-  fi
-  if keeps_failing || {{ [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; }}; then
-    show_failure
-    {FORCE_SHELL}
-    ! forced_by_us || move_manifest {PARKED}  # otherwise the node service would force at every restart
-    return 1
-  fi
-  sleep 0.2
-done{force_only_once(self.host) if self.serves else ""}"""
+        start = (
+            _MOVE
+            + _NODE_SERVICE
+            + FORCE_SHELL
+            + WATCH_LOG
+            + self.define_is_receiving()
+            + shell_script("hosts/launchers/runtimes/static_pod/start_pod.sh")
+            + assign(pod_back_off_seconds=_BACK_OFF_SECONDS)
+            + call("start_openshift_pod", self.node, int(self.patience))
+        )
+        if not self.serves:
+            return start
+        return f"{start} || return 1\n{force_only_once(self.host)}"
 
     @property
     def seconds(self) -> float:
@@ -266,26 +205,18 @@ class AwaitPod(ScriptChange):
         return f"wait until the edited manifest has replaced process {self.pid}"
 
     def test(self) -> str:
-        return f"""{IS_RUNNING}
-old() {{ read -r stat 2>/dev/null < /proc/{self.pid}/stat && set -- ${{stat##*) }} && [ "${{20}}" = {self.started} ]; }}
-is_current() {{  # compares the old process's age with the manifest's, in milliseconds
-  local up now edited
-  read -r up _ < /proc/uptime && now=$(($(date +%s%N) / 1000000)) && edited=$(stat -c %.3Y {MANIFEST}) || return 1
-  edited=$((now - ${{edited/[.,]/}}))
-  [ $((10#${{up/./}} * 10 - {self.started} * 1000 / $(getconf CLK_TCK 2>/dev/null || echo 100))) -lt $edited ] ||
-    [ $edited -ge {RESTART_SECONDS}000 ]
-}}
-if old; then {"is_current" if self.may_stay else "false"}; else etcd_lives; fi"""
+        return (
+            IS_RUNNING
+            + shell_script("hosts/launchers/runtimes/static_pod/await_pod.sh")
+            + assign(old_pod_pid=self.pid, old_pod_ticks=self.started)
+            + assign(manifest_home=MANIFEST, pod_restart_seconds=RESTART_SECONDS)
+            + call("has_pod_restarted", self.may_stay)
+        )
 
     def act(self) -> str:
         if self.may_stay:
             return "true"
-        return f"""{_SIGNAL_LATE}
-until holds; do
-  [ $((SECONDS - begun)) -lt {EXIT_SECONDS} ] || return 1
-  ! old || signal_late {self.pid}
-  sleep 0.1
-done"""
+        return _NODE_SERVICE + call("await_pod_restart", EXIT_SECONDS)
 
     @property
     def seconds(self) -> float:

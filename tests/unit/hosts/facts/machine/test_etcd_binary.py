@@ -68,7 +68,7 @@ class Host:
             (self.root / "proc/7/root").symlink_to(self.root)
 
     def run(self, script: str, *before: str) -> subprocess.CompletedProcess[str]:
-        script = script.replace(f"={SYSTEMD_PATH};", f"={':'.join(map(self._at, SYSTEMD_PATH.split(':')))};")
+        script = script.replace(f"={SYSTEMD_PATH}", f"={':'.join(map(self._at, SYSTEMD_PATH.split(':')))}")
         for path in ("/etc/", "/var/lib/requorum", "/proc/[0-9]*/comm"):
             script = script.replace(path, self._at(path))
         script = script.replace('root" -ef /', f'root" -ef {self.root}')

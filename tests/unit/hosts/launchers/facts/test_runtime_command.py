@@ -74,7 +74,7 @@ class FakeHost:
     def unit(self) -> Unit:
         script = service.COMMAND.replace("$folder/systemd", f"{self.root}$folder/systemd")
         script = script.replace("{/etc,/run,/usr/lib}", f"{self.root}{{/etc,/run,/usr/lib}}")
-        for path in ("/etc/etcd", "/etc/origin", "/etc/systemd/system/$unit.d", "/var/lib/requorum"):
+        for path in ("/etc/etcd", "/etc/origin", "/etc/systemd/system/%s.d", "/var/lib/requorum"):
             script = script.replace(path, f"{self.root}{path}")
         script = script.replace("in /proc/[0-9]*/comm", f"in {self.root}/proc/[0-9]*/comm")
         script = script.replace(

@@ -85,7 +85,8 @@ kill() {{
   [ ! -s {host.root}/restarts ] || {{ : > {host.root}/restarts; touch {host.root}/lives {host.root}/leaving; }}
 }}
 """
-    script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-ge 5 ]", "-ge 1 ]")
+    script = ParkManifest(HOST, NODE).script().replace("term_seconds=25", "term_seconds=0")
+    script = script.replace("settle_seconds=5", "settle_seconds=1")
     assert host.run(ends + script, seconds=20).exit == 0
     assert (host.root / "killed").read_text() == "-s TERM 4242\n"
     assert host.there(MANIFEST, PARKED, "lives") == [False, True, False]
@@ -104,7 +105,8 @@ sleep() {{ [ ! -e {host.root}/starting ] || mv {host.root}/starting {host.root}/
 member_pod_processes() {{ echo 4242; }}
 kill() {{ rm {host.root}/lives; }}
 """
-    script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-ge 5 ]", "-ge 2 ]")
+    script = ParkManifest(HOST, NODE).script().replace("term_seconds=25", "term_seconds=0")
+    script = script.replace("settle_seconds=5", "settle_seconds=2")
     assert host.run(fakes + script, seconds=20).exit == 0
     assert host.there(PARKED, "starting", "lives") == [True, False, False]
 
@@ -113,7 +115,8 @@ def test_etcd_outside_any_pod_is_not_signalled(host: Rooted) -> None:
     host.put(MANIFEST, "pod")
     host.put("lives")
     fakes = f"member_pod_processes() {{ true; }}\nkill() {{ touch {host.root}/killed; }}\n"  # no etcd is in a pod
-    script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-gt 120 ]", "-gt 1 ]")
+    script = ParkManifest(HOST, NODE).script().replace("term_seconds=25", "term_seconds=0")
+    script = script.replace("exit_seconds=120", "exit_seconds=1")
     result = host.run(fakes + script, seconds=20)
     assert (result.exit, "outside the pods, kill it by hand" in result.stderr) == (1, True)
     assert "SIGTERM" not in result.stdout
@@ -154,7 +157,7 @@ def test_old_copy_set_aside_by_an_operator_is_ignored(host: Rooted, change: Chan
     for flag_file in ("lives", "leaving") if isinstance(change, ParkManifest) else ("serves",):
         host.put(flag_file)
     stand_in(host.root / "bin", "systemctl", f'cd {host.root}; [ "$1" != restart ] || touch lives')
-    script = change.script().replace("-ge 15 ]", "-ge 0 ]")
+    script = change.script().replace("back_off_seconds=15", "back_off_seconds=0")
     assert host.run(script, seconds=20).exit == 0
     to = PARKED if isinstance(change, ParkManifest) else MANIFEST
     assert (host.root / to.lstrip("/")).read_text() == "the pod"
@@ -192,7 +195,7 @@ def test_force_is_removed_even_if_the_connection_is_lost(host: Rooted) -> None:
     host.put(PARKED, "pod")
     at = host.put(CONF, FORCE_LINES + TEXT)
     stand_in(host.root / "bin", "systemctl", f'cd {host.root}; [ "$1" != restart ] || touch lives serves')
-    script = StartPod(HOST, NODE).script().replace("-ge 15 ]", "-ge 1 ]")
+    script = StartPod(HOST, NODE).script().replace("back_off_seconds=15", "back_off_seconds=1")
     host.run(f"{{\n{script}\n}} | true", seconds=20)
     assert at.read_text() == TEXT
 
@@ -235,7 +238,7 @@ def test_concurrently_edited_manifest_is_left_alone(host: Rooted) -> None:
 def test_back_off_is_ended_by_restarting_the_node_service(host: Rooted) -> None:
     host.put(PARKED, "pod")
     host.put("serves")
-    script = StartPod(HOST, NODE, patience=3).script().replace("-ge 15 ]", "-ge 1 ]")
+    script = StartPod(HOST, NODE, patience=3).script().replace("back_off_seconds=15", "back_off_seconds=1")
     stand_in(host.root / "bin", "systemctl", f'cd {host.root}; [ "$1" != restart ] || touch lives restarted')
     result = host.run(script, seconds=20)
     assert (result.exit, host.there("restarted")) == (0, [True]), result.stderr

@@ -82,8 +82,8 @@ def test_tools_are_copied_from_a_crash_looping_cri_o_container(host: Rooted, doc
     host.put(MANIFEST, "pod")
     for name_ in ("etcd", "etcdctl"):
         stand_in(host.root / "image", name_, "echo of the image")
-    beside = f'beside_etcd() {{ [ -e {host.root}/met ] && echo "{host.root}/image/$1"; }}\nlocal dormant='
+    beside = f'beside_etcd() {{ [ -e {host.root}/met ] && echo "{host.root}/image/$1"; }}\nextract_tools IMAGE'
     stand_in(host.root / "bin", "sleep", f"touch {host.root}/met; exec /bin/sleep 0.01")
-    script = extract_script().replace("local dormant=", beside, 1)
+    script = extract_script().replace("extract_tools IMAGE", beside, 1)
     result = host.run(script, seconds=20)
     assert (result.exit, host.there(f"{TOOLS}/etcd", f"{TOOLS}/etcdctl")) == (0, [True, True]), result.stderr

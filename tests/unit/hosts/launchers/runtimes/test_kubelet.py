@@ -12,7 +12,8 @@ from requorum.etcd.config.manifest import with_force
 from requorum.hosts.changes.backup import SavePodLog
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
-from requorum.hosts.launchers.runtimes.static_pod.kubelet import POD_PROCESSES, ReturnManifest, RunPod, StopPod
+from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
+from requorum.hosts.launchers.runtimes.static_pod.kubelet import ReturnManifest, RunPod, StopPod
 from requorum.run.change import ChangeFailedError
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, Said
@@ -227,7 +228,7 @@ def test_only_the_pod_of_this_member_is_signalled(tmp_path: Path) -> None:
         (process / "root").symlink_to(tmp_path / root)
         (process / "comm").write_text("etcd\n")
         (process / "cmdline").write_text(f"etcd\0{argument}\0")
-    script = f"{IS_RUNNING}{POD_PROCESSES}pod_processes 2380".replace("/proc/", f"{tmp_path}/")
+    script = f"{IS_RUNNING}{MEMBER_POD_PROCESSES}pod_processes 2380".replace("/proc/", f"{tmp_path}/")
     assert subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True).stdout.split() == [
         "10",
         "15",

@@ -70,7 +70,7 @@ def test_edit_that_restores_the_last_seen_manifest_needs_no_restart(
     host.put("lives")
     # This process may have started after the edit, so pretend that it started at boot.
     change = AwaitPod(HOST, os.getpid(), ticks, may_stay)
-    script = change.test().replace(f"- {ticks} * 1000", "- 0 * 1000")
+    script = change.test().replace("- old_pod_ticks * 1000", "- 0 * 1000")
     assert (host.run(f"holds() {{\n{script}\n}}\nholds", seconds=10).exit == 0) == holds
 
 
