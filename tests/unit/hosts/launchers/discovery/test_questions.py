@@ -89,6 +89,7 @@ def test_every_question_is_collected(monkeypatch: pytest.MonkeyPatch, given: Lau
 
 def test_the_second_reads_are_concurrent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(surveying, "launcher_of", lambda conf: True)
+    monkeypatch.setattr(surveying, "can_help_peers", lambda conf: True)
     together = threading.Barrier(2, timeout=10)
     reads = []
 
