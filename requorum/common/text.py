@@ -16,8 +16,17 @@ _INVISIBLE = re.compile(
 )
 
 
-_FUNCTIONS = re.compile(r"\A(?:\s*#.*\n|\s*\w+\(\) \{(?: .*)?\n(?:.*\n)*?\}\n)+")
-"""Leading comments and shell functions. A function ends with a brace on a line of its own."""
+_DEFINITIONS = re.compile(
+    r"""\A(?:\s*(?:
+        \#.*                                                 # a comment
+      | (?::|export)[ ].*                                    # a declaration
+      | \w+=(?:'[^']*'|"'"|[^\s'"]|[ ](?=\w+=))*             # assignments without a command
+      | \w+\(\)[ ]\{[ ].*;[ ]\}                              # a function of one line
+      | \w+\(\)[ ][{(](?:[ ].*)?\n(?:.*\n)*?[})](?:[ ].*)?   # any other function
+    )\n)+""",
+    re.VERBOSE,
+)
+"""What precedes the first command of a script."""
 
 
 def visible(text: str) -> str:
@@ -45,10 +54,10 @@ _TITLE = re.compile(r"^#: (.+)$", re.MULTILINE)
 
 
 def command_title(command: str) -> str:
-    """Return a script's title comment, or else its first line after any comments and function definitions."""
+    """Return a script's title comment, or else its first line after any comments, variables and functions."""
     if title := _TITLE.search(command):
         return first_line(title[1])
-    return first_line(_FUNCTIONS.sub("", command)) or first_line(command)
+    return first_line(_DEFINITIONS.sub("", command)) or first_line(command)
 
 
 def excerpt(text: str, limit: int = 600) -> str:

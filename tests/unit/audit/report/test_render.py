@@ -15,10 +15,12 @@ import pytest
 
 from requorum.audit.__main__ import main
 from requorum.audit.report.render import write_all
+from requorum.common.shell import assign
 from requorum.common.text import DISPLAY_LIMIT, command_title, diff_path, excerpt, is_diff, shorten, visible
 from requorum.hosts.clients.flannel import facts as flannel
 from requorum.hosts.clients.openshift import facts as openshift
 from requorum.hosts.facts.host import commands
+from requorum.hosts.facts.shell import CTL
 from tests.unit.audit.journals import (
     HOSTILE,
     OTHERS,
@@ -256,6 +258,11 @@ def test_a_command_title_skips_leading_functions() -> None:
     assert command_title(functions) == "conf() {  # a value"
     assert command_title("only() {\n never closed") == "only() {"
     assert command_title(f"\n#: running processes\n{functions}for x in *; do") == "running processes"
+
+
+def test_a_command_title_skips_the_variables_of_a_script() -> None:
+    variables = assign(first="it's\nhere", second=2) + ': "${first=}"\nexport second\n'
+    assert command_title(f"{variables}a() {{ b; }}\n{CTL}PATIENCE=1s ctl get x\n") == "PATIENCE=1s ctl get x"
 
 
 def test_every_survey_command_has_a_readable_title() -> None:
