@@ -10,26 +10,32 @@ tools=$2
 version=$3
 engine=$4
 
-try() {  # runs a command, and reports its output under the name $1 if it fails
-    local output code line
+# Run a command. If it fails, report its output under the name of the need.
+try() {
+    local need=$1 output code line
     output=$("${@:2}" 2>&1) && return
     code=$?
-    while IFS= read -r line; do echo "$1=$line"; done <<< "${output:-exit code $code}"
+    while IFS= read -r line; do
+        echo "$need=$line"
+    done <<< "${output:-exit code $code}"
     return 1
 }
 
-write_in() (  # writes a file in directory $1, and removes it
+# Write a file in a directory, and remove it. A full disk may still allow an empty file.
+write_in() (
     file=$(mktemp "$1/requorum-probe.XXXXXX") || exit
     trap 'rm -f "$file"' EXIT
     echo probe | tee "$file" > /dev/null
 )
 
-place_tools() {  # The host's own programs are the fallback, if they have the member's version.
+# The host's own programs are the fallback, if they have the member's version.
+place_tools() {
     choose_tools_directory "$tools" && return
     type -P etcdctl > /dev/null && [ "$(etcd_version "$(type -P etcd)")" = "$version" ]
 }
 
 ask_engine() {
+    # A request would start a stopped Docker through its socket, and a trial must change nothing.
     if [ "$engine" = docker ] && is_dormant; then
         echo "docker.service is stopped"
         return 1
@@ -47,6 +53,7 @@ remove_workspace() {
 } 2> /dev/null
 
 workspace=$(mktemp -u "$template") || exit
+# Note the parents that do not exist yet, so that only those are removed afterwards.
 created=()
 parent=$(dirname "$workspace")
 until [ -e "$parent" ]; do
@@ -62,7 +69,11 @@ try state write_in "${TMPDIR:-/tmp}"
 if [ -n "$engine" ]; then
     try tools place_tools
     find_runtime
-    ! has_own_unit || try engine ask_engine  # The survey has asked Compose's engine, and the kubelet.
+    # The survey has already asked Compose's engine, and the kubelet.
+    if has_own_unit; then
+        try engine ask_engine
+    fi
 fi
 try backup create_workspace && try sandbox start_sandbox "$workspace/sandbox"
-true  # A need that is not met is a result.
+# A need that is not met is a result, and no failure of this script.
+true

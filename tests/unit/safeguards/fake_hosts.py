@@ -371,7 +371,7 @@ class FakeRemote:
 
     def _send(self, script: str) -> bytes:
         try:
-            if match := re.search(r"(?m)^cd (\S+) \|\| exit 1\nnow=.*\nfor segment in", script):
+            if match := re.search(r"(?m)^cd (\S+) \|\| exit 1\nprint_wal_segments ", script):
                 segments = {name: self._read(f"{match[1]}/{name}") for name in self._list(match[1])}
                 return b"".join(f"{name} {len(wal)} 0 {len(wal)} -\n".encode() + wal for name, wal in segments.items())
             if match := re.search(r'"Fetch the database" .* send < (\S+)', script):

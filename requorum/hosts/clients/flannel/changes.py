@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.hosts.changes.base import ClientChange, quote
+from requorum.common.shell import assign, call, shell_script
+from requorum.hosts.changes.base import ClientChange
 from requorum.hosts.clients.flannel.config import FlanneldConf
 from requorum.hosts.clients.flannel.facts import (
     DOCKER_OPTIONS,
@@ -56,55 +57,18 @@ class RestartFlannel(ClientChange):
         return f"[ ! -e {RESTART_PENDING} ]"
 
     def act(self) -> str:
-        conf, patience = self.config, int(self.patience)
-        tls = [word for flag, path in (("--cacert", conf.ca), ("--cert", conf.certificate), ("--key", conf.key)) if path
-               for word in (flag, path)]  # fmt: skip
-        tls_options = " ".join(map(quote, tls))
-        urls = " ".join(quote(url.rstrip("/")) for url in conf.urls)
-        return f"""v2() {{  # reads a key with quorum from the first endpoint that has it, or prints all responses
-  local url answer said=
-  for url in {urls}; do
-    answer=$(curl -sS --max-time 5 {tls_options} "$url/v2/keys{conf.prefix}/$1?quorum=true" 2>&1)
-    case $answer in '{{"action":"get"'*) return 0;; esac
-    said+="$url: $answer; "
-  done
-  echo "$said"
-  return 1
-}}
-state() {{ systemctl show {UNIT} -p ActiveState -p MainPID -p ExecMainStartTimestampMonotonic | tr '\\n' ' '; }}
-said=$(v2 config) || {{
-  echo "expected Flannel's network in etcd (v2 API, {conf.prefix}/config), found: $said flanneld was not restarted" >&2
-  echo {quote(_NEXT)} >&2
-  return 1
-}}
-before=$(state) begun=$SECONDS
-systemctl reset-failed {UNIT} 2>/dev/null
-chmod u+x {RESTART_PENDING}  # tells an abort that flanneld may have been restarted
-[ -e {_SERVED} ] || cat {DOCKER_OPTIONS} 2>/dev/null > {_SERVED}
-{RESTART} --no-block || return 1
-until now=$(state) && [ "${{now#*MainPID=}}" != "${{before#*MainPID=}}" ] && [[ $now = *ActiveState=active* ]] &&
-  subnet=$(sed -n 's/^FLANNEL_SUBNET=//p' {SUBNET} 2>/dev/null) && [ -n "$subnet" ]; do
-  if [ $((SECONDS - begun)) -ge {patience} ]; then
-    echo "expected a new flanneld process to be ready within {patience} s; found: before $before, now $now" >&2
-    journalctl -u {UNIT} -n 5 --no-pager -o cat >&2
-    return 1
-  fi
-  sleep 0.1
-done
-# The file has the subnet's first host address, and the key has its network address.
-address=${{subnet%/*}} lease=
-lease=${{address%.*}}.$((${{address##*.}} - 1))-${{subnet#*/}}
-said=$(v2 "subnets/$lease") || {{
-  echo "expected the lease of this host in etcd ({conf.prefix}/subnets/$lease), found: $said" >&2
-  return 1
-}}
-if [ "$(cat {_SERVED})" != "$(cat {DOCKER_OPTIONS})" ] && systemctl is-active --quiet {DOCKER_UNIT}; then
-  timeout {_DOCKER_SECONDS} systemctl restart {DOCKER_UNIT} || {{
-    echo "Docker failed to restart. It needs a restart because Flannel gave this host a new subnet ($subnet)." >&2
-    return 1
-  }}
-fi
-rm -f {_SERVED} {RESTART_PENDING} && sync "$(dirname {RESTART_PENDING})" """
+        config = self.config
+        endpoints = [url.rstrip("/") for url in config.urls]
+        return (
+            shell_script("hosts/clients/flannel/restart.sh")
+            + assign(flannel_unit=UNIT, flannel_note=RESTART_PENDING, flannel_subnet_file=SUBNET)
+            + assign(flannel_ca=config.ca, flannel_cert=config.certificate, flannel_key=config.key)
+            + assign(flannel_prefix=config.prefix, flannel_seconds=int(self.patience), flannel_advice=_NEXT)
+            + assign(flannel_docker_unit=DOCKER_UNIT, docker_restart_seconds=_DOCKER_SECONDS)
+            + assign(docker_options=DOCKER_OPTIONS, docker_served=_SERVED)
+            + f"queue_flannel_restart() {{ {RESTART} --no-block; }}\n"
+            + call("restart_flannel", *endpoints)
+        )
 
     def after(self, facts: Facts) -> Facts:
         flannel = Flannel.of(facts)

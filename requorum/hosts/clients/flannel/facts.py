@@ -6,7 +6,6 @@ A host without /etc/sysconfig/flanneld has no Flannel. Flannel keeps its data in
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import ClassVar
@@ -14,6 +13,7 @@ from typing import ClassVar
 from requorum.common.parsing import utf8
 from requorum.common.parsing.file_secrets import redact_env_file
 from requorum.common.parsing.unit_state import read_file_state
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.clients.flannel import config as flanneld_conf
 from requorum.hosts.clients.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf
 from requorum.hosts.facts.client_host import AnyFacts
@@ -54,37 +54,25 @@ def _part(name: str) -> str:
 
 _NOTES, _CONF, _ORIGINAL, _LEASES, _KEYS = map(_part, ("notes", "configuration", "found", "leases", "keys"))
 
-_KEYS_COMMAND = """
-words=()
-[ -z "$etcd_trusted_ca_file" ] || words+=(--cacert "$etcd_trusted_ca_file")
-[ -z "$etcd_peer_cert_file" ] || words+=(--cert "$etcd_peer_cert_file" --key "$etcd_peer_key_file")
-curl -sS --max-time 2 "${words[@]}" "${etcd_client_urls%%,*}/v2/keys/${prefix#/}?recursive=true" 2>/dev/null"""
-"""A shell snippet that queries this host's member for all keys under `$prefix`, using its peer certificate."""
-
-_PREFIX_CANDIDATES = (
-    rf"""sed -e :a -e '/^[^#;].*\\$/{{N;s/\\\n//;ba}}' {PATH} | tr -d '"\047\\ \t\r' |"""
-    r" sed -nE 's,^FLANNEL_ETCD_(PREFIX|KEY)=/*([A-Za-z0-9._/-]*[A-Za-z0-9._-])/*$,/\2,p' | sort -u"
+_PRINT_KEYS = shell_script("hosts/clients/flannel/keys.sh")
+_FUNCTIONS = (
+    _PRINT_KEYS
+    + shell_script("hosts/clients/flannel/facts.sh")
+    + f"has_flannel_restart_begun() {{ {is_begun(RESTART_PENDING)}; }}\n"
+    + assign(flannel_config=PATH, flannel_unit=UNIT, flannel_docker_unit=DOCKER_UNIT, flannel_note=RESTART_PENDING)
 )
-"""A shell command that guesses the prefix, to save a round trip. `parse` uses a response only if its prefix is the real one."""
-
-_READ = f"""#: read Flannel
-[ -e {PATH} ] || exit 0
-echo '{_NOTES}'
-systemctl show {UNIT} -p LoadState -p ActiveState -p UnitFileState -p Job
-command -v curl >/dev/null || echo 'missing=curl'
-[ ! -e {RESTART_PENDING} ] || echo 'owes=yes'
-! {is_begun(RESTART_PENDING)} || echo 'began=yes'
-docker=$(systemctl show {DOCKER_UNIT} -p Requires -p ActiveState)
-[[ $docker != *{UNIT}* || $docker = *ActiveState=active* ]] || echo 'docker=waits'
-echo "sum=$(sha256sum < {PATH})"
-echo '{_CONF}'; cat {PATH} || exit 1
-printf '\\n%s\\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null
-printf '\\n%s\\n' '{_LEASES}'; cat {LEASES} 2>/dev/null
-printf '\\n%s\\n' '{_KEYS}'
-# Query this host's own member, which responds even without a leader, for everything that may be the prefix.
-for prefix in $({_PREFIX_CANDIDATES}) {DEFAULT_PREFIX}; do
-  printf '\\n%s\\n' "{_part("$prefix")}"{_KEYS_COMMAND} || break
-done"""
+_READ = "\n".join(
+    [
+        "#: read Flannel",
+        f"[ -e {PATH} ] || exit 0",
+        _FUNCTIONS,
+        call("print_flannel_notes", _NOTES),
+        call("print_flannel_config", _CONF),
+        call("print_saved_flannel_file", _ORIGINAL, ORIGINAL),
+        call("print_saved_flannel_file", _LEASES, LEASES),
+        call("print_keys_of_likely_prefixes", _KEYS, _part("%s"), DEFAULT_PREFIX),
+    ]
+)
 
 
 def _recorded(output: str) -> str:
@@ -234,7 +222,7 @@ def parse(output: str) -> Flannel | None:
 
 def keys_command(prefix: str) -> str:
     """Return the command that queries a host's member for all keys under Flannel's prefix."""
-    return f"prefix={shlex.quote(prefix)}{_KEYS_COMMAND} || true"
+    return assign(prefix=prefix) + _PRINT_KEYS + 'print_flannel_keys "$prefix" || true'
 
 
 def parse_keys(output: str) -> tuple[str, tuple[Lease, ...]]:

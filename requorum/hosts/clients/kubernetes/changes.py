@@ -5,21 +5,24 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.common.parsing.urls import without_credentials
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import ClientChange
 from requorum.hosts.changes.files import EditFile
 from requorum.hosts.clients.kubernetes import api, manifest
-from requorum.hosts.clients.kubernetes.facts import KUBELET, PIDS, ControlPlaneHost, manifest_path, parked_path
+from requorum.hosts.clients.kubernetes.facts import (
+    DIRECTORIES,
+    KUBELET,
+    PIDS,
+    ControlPlaneHost,
+    manifest_path,
+    parked_path,
+)
 from requorum.hosts.facts.client_host import Facts, with_clients
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 
-_ACTIVE, _PARKED = manifest_path("$name"), parked_path("$name")
-_SYNC = f"sync {KUBEADM.directory} {KUBEADM.parked_directory}"
+_FUNCTIONS = shell_script("hosts/clients/kubernetes/components.sh") + DIRECTORIES + assign(kubelet_unit=KUBELET)
 _NOTICE_SECONDS = 4
 """How long a kubelet gets to start a pod by itself. It takes about a second, unless the pod is in a back-off."""
-
-
-def _kubelet(verb: str) -> str:
-    return f"{{ systemctl reset-failed {KUBELET} 2>/dev/null; systemctl {verb} {KUBELET}; }}"
 
 
 @dataclass(frozen=True)
@@ -44,25 +47,12 @@ class StopComponents(ClientChange):
         return f"mv {paths} {KUBEADM.parked_directory}/\nsystemctl try-restart {KUBELET}\n{ended}"
 
     def test(self) -> str:
-        names = " ".join(self.components)
-        return f'{PIDS}local name\nfor name in {names}; do [ ! -e {_ACTIVE} ] || return 1; done\n[ -z "$(pids_of {names})" ]'
+        conditions = [f"[ ! -e {manifest_path(component)} ]" for component in self.components]
+        conditions.append(f'[ -z "$({call("pids_of", *self.components)})" ]')
+        return PIDS + " && ".join(conditions)
 
     def act(self) -> str:
-        names = " ".join(self.components)
-        return f"""mkdir -p -m 0700 {KUBEADM.parked_directory} || return 1
-for name in {names}; do
-  [ ! -e {_ACTIVE} ] || mv -fT {_ACTIVE} {_PARKED} || return 1
-done
-{_SYNC} && {_kubelet("try-restart")} || return 1
-found() {{ echo "the processes $(pids_of {names}) are still running"; }}
-signal=TERM begun=$SECONDS
-while pids=$(pids_of {names}); [ -n "$pids" ]; do
-  [ $((SECONDS - begun)) -lt {self.grace} ] || signal=KILL
-  [ $((SECONDS - begun)) -lt {self.grace + 20} ] || return 1
-  kill -$signal $pids 2>/dev/null
-  [ $signal = KILL ] || signal=0  # a second SIGTERM would cut the shutdown short
-  sleep 0.05
-done"""
+        return _FUNCTIONS + call("stop_components", self.grace, *self.components)
 
     def after(self, facts: Facts) -> Facts:
         state = ControlPlaneHost.of(facts)
@@ -77,17 +67,10 @@ class RestoreManifests(ClientChange):
         return f"mv {' '.join(map(parked_path, self.components))} {KUBEADM.directory}/"
 
     def test(self) -> str:
-        return " && ".join(f"[ -e {manifest_path(one)} ] && [ ! -e {parked_path(one)} ]" for one in self.components)
+        return " && ".join(f"[ -e {manifest_path(name)} ] && [ ! -e {parked_path(name)} ]" for name in self.components)
 
     def act(self) -> str:
-        return f"""for name in {" ".join(self.components)}; do
-  [ -e {_PARKED} ] || continue
-  # A manifest that kubeadm or an operator has written in the meantime is the newer one.
-  if [ -e {_ACTIVE} ]; then mv -fT {_PARKED} {_PARKED}.replaced; else mv -T {_PARKED} {_ACTIVE}; fi || return 1
-done
-{_SYNC} || return 1
-rmdir {KUBEADM.parked_directory} 2>/dev/null
-return 0"""
+        return _FUNCTIONS + call("restore_component_manifests", *self.components)
 
     def after(self, facts: Facts) -> Facts:
         state = ControlPlaneHost.of(facts)
@@ -111,15 +94,10 @@ class StartComponents(ClientChange):
         return f"systemctl restart {KUBELET}, unless it starts {', '.join(self.components)} at once"
 
     def test(self) -> str:
-        return PIDS + " && ".join(f'[ -n "$(pids_of {one})" ]' for one in self.components)
+        return PIDS + " && ".join(f'[ -n "$(pids_of {name})" ]' for name in self.components)
 
     def act(self) -> str:
-        return f"""found() {{
-  for name in {" ".join(self.components)}; do [ -n "$(pids_of $name)" ] || echo "$name has no process, or it ends at once."; done
-}}
-appears() {{ local end=$((SECONDS + $1)); until holds; do [ $SECONDS -lt $end ] || return 1; sleep 0.2; done; }}
-systemctl is-active -q {KUBELET} && appears {_NOTICE_SECONDS} && return
-{_kubelet("restart")} && appears 60"""
+        return _FUNCTIONS + call("start_components", _NOTICE_SECONDS, *self.components)
 
     def after(self, facts: Facts) -> Facts:
         state = ControlPlaneHost.of(facts)
@@ -150,26 +128,11 @@ class ReleaseLeases(ClientChange):
         return f"release the leases of {', '.join(self.components)}, if an ended process of this host holds them"
 
     def script(self) -> str:
-        return f"{api.client(self.address, self.port)}{PIDS}{_ABANDONED}{super().script()}"
+        functions = PIDS + shell_script("hosts/clients/kubernetes/release_leases.sh") + assign(leases_path=api.LEASES)
+        return api.client(self.address, self.port) + functions + super().script()
 
     def test(self) -> str:
-        return " && ".join(f"! is_abandoned {one}" for one in self.components)
+        return " && ".join(f"! is_abandoned {name}" for name in self.components)
 
     def act(self) -> str:
-        return f"""for name in {" ".join(self.components)}; do
-  ! is_abandoned $name || api PATCH {api.LEASES}/$name -H 'Content-Type: application/merge-patch+json' \\
-    -d '{{"metadata":{{"resourceVersion":"'$version'"}},"spec":{{"holderIdentity":""}}}}' >&2 || ! is_abandoned $name || return 1
-done"""
-
-
-_ABANDONED = rf"""
-is_abandoned() {{  # sets `version` to the resourceVersion of component $1's lease
-  local lease pid stat renewed started
-  lease=$(api GET {api.LEASES}/$1) && [[ $lease = *"\"holderIdentity\":\"$(uname -n)_"* ]] || return 1
-  [[ $lease =~ \"resourceVersion\":\"([0-9]+) ]] && version=${{BASH_REMATCH[1]}} || return 1
-  [[ $lease =~ \"renewTime\":\"([^\"]+) ]] && renewed=$(date -d "${{BASH_REMATCH[1]}}" +%s) || return 1
-  pid=$(pids_of $1) && [[ $pid =~ ^[0-9]+$ ]] && read -r -a stat < /proc/$pid/stat || return 1
-  started=$(($(sed -n 's/^btime //p' /proc/stat) + stat[21] / $(getconf CLK_TCK 2>/dev/null || echo 100)))
-  [ $renewed -lt $started ] && [ $((renewed + 5)) -lt $(date +%s) ]
-}}
-"""
+        return call("release_leases", *self.components)

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from requorum.common.parsing import utf8
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.clients.certificates import describe_expired
 from requorum.hosts.clients.kubernetes import manifest
 from requorum.hosts.clients.kubernetes.manifest import ApiManifest
@@ -53,18 +54,10 @@ def log_command(component: str) -> str:
     return f"tail /var/log/pods/kube-system_{component}-*/*/*.log"
 
 
-PIDS = r"""
-pids_of() {  # prints the processes of the components $@. Those of hosted control planes are in other network namespaces.
-  local name at program
-  for name; do
-    for at in $(grep -lsxF "${name:0:15}" /proc/[0-9]*/comm); do
-      at=${at%/comm}
-      { read -r -d '' program < "$at/cmdline"; } 2>/dev/null || continue
-      [[ ${program##*/} != "$name" || ! $at/ns/net -ef /proc/self/ns/net ]] || echo "${at#/proc/}"
-    done
-  done
-}
-"""
+DIRECTORIES = assign(active_manifests=KUBEADM.directory, parked_manifests=KUBEADM.parked_directory)
+"""Shell: tells the scripts of this package where the manifests are."""
+
+PIDS = shell_script("hosts/clients/kubernetes/pids.sh")
 """Shell: `pids_of COMPONENT...` prints the IDs of the components' processes."""
 
 
@@ -73,32 +66,15 @@ ORIGINAL = f"/var/lib/requorum/{API}.yaml"
 
 _MANIFEST, _ORIGINAL = "--- requorum: manifest ---", "--- requorum: original ---"
 
-_READ = rf"""#: read the Kubernetes control plane
-[ -d {KUBEADM.directory} ] || exit 0
-file=
-for path in {parked_path(API)} {manifest_path(API)}; do [ ! -e $path ] || file=$path; done
-[[ -x {KUBEADM.directory} && ( -z $file || -r $file ) ]] || {{ echo "{manifest_path(API)}: Permission denied" >&2; exit 1; }}
-[ -n "$file" ] || exit 0
-{PIDS}
-for name in {" ".join(COMPONENTS)}; do
-  [ ! -e {manifest_path("$name")} ] || echo "active $name"
-  [ ! -e {parked_path("$name")} ] || echo "parked $name"
-  [ -z "$(pids_of $name)" ] || echo "running $name"
-  grep -lsE "^[^#]*\bname\"?: *[\"']?$name[\"']?,?[[:space:]]*$" {KUBEADM.directory}/* |
-    grep -vxF {manifest_path("$name")} | sed 's/^/copy /'
-done
-command -v curl > /dev/null || echo 'missing curl'
-grep -qs client-key-data: {KUBECONFIG} || echo 'missing {KUBECONFIG}'
-echo "clock $(date +%s)"
-echo "own $(uname -n) $(hostname -I 2>/dev/null)"
-echo "member ${{etcd_client_urls//,/ }}"
-sed -n 's,^[ -]*client-certificate-data: *\([^ ]*\),certificate \1 {KUBECONFIG},p' {KUBECONFIG} 2>/dev/null
-for path in $(sed -nE 's/^[^#]*--(etcd-certfile|tls-cert-file)=([^ "'\'']*).*/\2/p' $file); do
-  [ ! -r "$path" ] || echo "certificate $(base64 -w0 < "$path") $path"
-done
-echo "sum $(sha256sum < $file)"
-echo '{_MANIFEST}'; cat $file || exit 1
-printf '\n%s\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null || true"""
+_HEADING = "#: read the Kubernetes control plane\n"
+_READ = (
+    PIDS
+    + shell_script("hosts/clients/kubernetes/facts.sh")
+    + DIRECTORIES
+    + assign(api_component=API, kubeconfig=KUBECONFIG, original_manifest=ORIGINAL)
+    + assign(manifest_heading=_MANIFEST, original_heading=_ORIGINAL)
+    + call("print_control_plane", *COMPONENTS)
+)
 _RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "own")
 
 
@@ -108,8 +84,8 @@ def _recorded(output: str) -> str:
     return "\n".join([*(one for one in notes.splitlines() if one.partition(" ")[0] in _RECORDED_NOTES), omitted(files)])
 
 
-COMMAND = filtered(_READ, _recorded)
-LISTED_COMMAND = filtered(_READ.replace("\n", "\necho listed\n", 1), _recorded)
+COMMAND = filtered(_HEADING + _READ, _recorded)
+LISTED_COMMAND = filtered(f"{_HEADING}echo listed\n{_READ}", _recorded)
 """COMMAND for a host that the inventory lists under `masters`."""
 
 

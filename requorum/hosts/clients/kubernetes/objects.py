@@ -6,10 +6,10 @@ cluster. A list from the cache states the revision that it reflects, so writes d
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.facts.shell import CTL
 
 
@@ -46,36 +46,16 @@ class Listing:
         return (self.count, self.digest) == (other.count, other.digest)
 
 
-_SUMMARIZE = r"""set -o pipefail
-export LC_ALL=C
-summarize() {  # reads `! REVISION` and one line `NAME REVISION` per object, and prints: $1 REVISION COUNT HASH
-  local lines
-  lines=$({ sort -S 32M | awk '$1 == "!" {at = $2; next} {count++; print}
-    END {print at, count + 0 > "/dev/stderr"}' | sha256sum; } 2>&1) || { echo "$lines" >&2; return 1; }
-  echo "$1" ${lines%% -}
-}
-"""
-
-_METADATA = "Accept: application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
-# A list is one line of JSON. Split at braces, each object's metadata begins a line, with its fields in a fixed order.
-_FROM_JSON = r"""tr '{' '\n' | awk -F '"' '
-  $2 == "resourceVersion" && !listed++ {print "!", $4}
-  $2 == "name" {
-    space = ""; uid = ""
-    for (i = 6; i <= 22 && i <= NF; i += 4) {
-      if ($i == "namespace") space = $(i + 2) "/"
-      if ($i == "uid") uid = $(i + 2)
-      if ($i == "resourceVersion" && uid != "") {print space $4, $(i + 2); break}
-    }
-  }'"""
+_FUNCTIONS = shell_script("hosts/clients/kubernetes/objects.sh")
 
 
 def cached_command(resources: Iterable[Resource]) -> str:
     """Return the command that lists objects from the watch cache, for `parse`. It needs `api.client`."""
-    lines = [f"cached {one.name} /{one.group_path}/{one.name} || exit" for one in resources]
-    return f"""{_SUMMARIZE}
-cached() {{ PATIENCE=60 request "$2?resourceVersion=0" -f -H '{_METADATA}' | {_FROM_JSON} | summarize "$1"; }}
-""" + "\n".join(lines)
+    lines = [_FUNCTIONS]
+    for resource in resources:
+        path = f"/{resource.group_path}/{resource.name}"
+        lines.append(call("summarize_cached_objects", resource.name, path) + " || exit")
+    return "\n".join(lines)
 
 
 def stored_command(prefix: str, wanted: Iterable[tuple[Resource, int]], *, reads_bounds: bool = False) -> str:
@@ -83,26 +63,13 @@ def stored_command(prefix: str, wanted: Iterable[tuple[Resource, int]], *, reads
 
     With `reads_bounds`, it needs the result of `bounds_input` on standard input.
     """
-    lines = [f"keys {shlex.quote(f'{prefix}/{one.key}')} {at} | summarize {one.name} || exit" for one, at in wanted]
-    return rf"""{CTL}{_SUMMARIZE}
-{"mapfile -t bounds" if reads_bounds else "bounds=()"}
-keys() {{  # prints the keys in directory $1 at revision $2. After a full page, the next begins with its last key.
-  local from=$1/ at=$2 to page listed=
-  for to in "${{bounds[@]}}" "${{1}}0"; do
-    [[ $to == "$1"/?* || $to == "${{1}}0" ]] && [[ $from < $to ]] || continue
-    while :; do
-      page=$(PATIENCE=60s ctl get "$from" "$to" --keys-only --limit={PAGE} --rev="$at" -w fields) || return
-      [ "$at" != 0 ] || at=$(sed -n 's/^"Revision" : //p' <<< "$page")
-      awk -F '"' -v listed="$listed" -v skip=${{#1}} '$2 == "Key" {{key = $4}}
-        $2 == "ModRevision" && key != listed {{print substr(key, skip + 2), substr($3, 4)}}' <<< "$page"
-      [[ $page = *'"More" : true'* ]] || break
-      from=$(awk -F '"' '$2 == "Key" {{key = $4}} END {{print key}}' <<< "$page"); listed=$from
-    done
-    from=$to
-  done
-  echo "! $at"
-}}
-""" + "\n".join(lines)
+    lines = [CTL + _FUNCTIONS + assign(page_keys=PAGE)]
+    if reads_bounds:
+        lines.append("mapfile -t bounds")
+    for resource, revision in wanted:
+        directory = f"{prefix}/{resource.key}"
+        lines.append(call("summarize_stored_objects", resource.name, directory, revision) + " || exit")
+    return "\n".join(lines)
 
 
 def bounds_input(bounds: Iterable[bytes]) -> bytes:

@@ -6,10 +6,10 @@ or JSON. Their URLs are plain text in both, unless the API server encrypts its d
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from requorum.common.shell import call, shell_script
 from requorum.hosts.facts.shell import CTL
 
 
@@ -61,30 +61,16 @@ class AddonEndpoints:
 
 def command(prefix: str) -> str:
     """Return the command whose output `parse` reads. It prints only URLs. `prefix` is the API server's prefix in etcd."""
-    lines = [f"urls {number} {shlex.quote(f'/{prefix}/{addon.key}')} || exit" for number, addon in enumerate(ADDONS)]
-    return (
-        CTL
-        + r"""set -o pipefail
-url='https?://(\[[0-9A-Fa-f:]+\]|[A-Za-z0-9._-]+)(:[0-9]+)?'
-# Skip the annotation that `oc apply` leaves, since `oc edit` does not update it. It is a JSON string or one line.
-applied='last-applied-configuration(":"[^"\\]*(\\.[^"\\]*)*"|\x12[^{]*\{[^\n]*)'
-urls() {
-  local key
-  key=$(ctl get "$2" --keys-only) || return
-  [ -n "$key" ] || return 0
-  echo "there $1"
-  ctl get "$2" --print-value-only | LC_ALL=C sed -zE "s/$applied//g" | { grep -aoE "$url" || [ $? -eq 1 ]; } |
-    sed "s/^/url $1 /"
-}
-"""
-        + "\n".join(lines)
-        + f"\nctl get {shlex.quote(f'/{prefix}/masterleases/')} --prefix --keys-only | sed -n 's!.*/!lease !p'"
-    )
+    lines = [CTL + shell_script("hosts/clients/openshift/addons.sh")]
+    for number, addon in enumerate(ADDONS):
+        lines.append(call("print_addon_urls", number, f"/{prefix}/{addon.key}") + " || exit")
+    lines.append(call("print_master_leases", f"/{prefix}/masterleases/"))
+    return "\n".join(lines)
 
 
 def parse(output: str) -> AddonEndpoints:
     """Parse the output of `command`. Raises ValueError if it is malformed."""
-    found: dict[Addon, tuple[str, ...]] = {}
+    urls: dict[Addon, tuple[str, ...]] = {}
     leases: list[str] = []
     try:
         for line in output.splitlines():
@@ -94,11 +80,11 @@ def parse(output: str) -> AddonEndpoints:
                 continue
             addon = ADDONS[int(number)]
             if kind == "there" and not url:
-                found[addon] = ()
+                urls[addon] = ()
             elif kind == "url" and len(url) == 1:
-                found[addon] += (url[0],)
+                urls[addon] += (url[0],)
             else:
                 raise ValueError(f"it begins with {kind!r}")
     except (ValueError, IndexError, KeyError) as error:
         raise ValueError(f"expected URLs and leases, found {output[:200]!r} ({error})") from None
-    return AddonEndpoints(found, tuple(leases))
+    return AddonEndpoints(urls, tuple(leases))

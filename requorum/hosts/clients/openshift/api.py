@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.clients.openshift.config import KUBECONFIG
 
 CONTROLLERS_PORT = 8444
@@ -52,37 +53,12 @@ def probe(restart: str) -> str:
 
     `restart` is the command that restarts this API server, for the failure message.
     """
-    return f"""
-probe=requorum-probe-$(uname -n | cksum | cut -d ' ' -f 1) value="$(uname -n)/$$/$RANDOM$RANDOM"
-here delete service "$probe" -n {NAMESPACE} < /dev/null > /dev/null 2>&1  # left by an interrupted run
-failed() {{ echo "The API server of this master cannot $1 with quorum: ${{2:-no response}}" >&2; }}
-object='{{"apiVersion":"v1","kind":"Service","spec":{{"clusterIP":"None","ports":[{{"port":9}}]}},'
-object+='"metadata":{{"name":"%s","namespace":"{NAMESPACE}","annotations":{{"probe":"%s"}}}}}}'
-said=$(printf "$object" "$probe" "$value" | here create -f - 2>&1) || {{ failed write "$said"; return 1; }}
-said=$(here get service "$probe" -n {NAMESPACE} -o 'jsonpath={{.metadata.annotations.probe}}' < /dev/null 2>&1)
-[ "$said" = "$value" ] || {{ failed read "$said"; return 1; }}
-seen() {{  # waits for an event of type $1 for the object that was just written
-  local line='' last='no event'
-  while IFS= read -r -t {EVENT_SECONDS} line <&"$events"; do
-    case $line in *'"type":"'"$1"'"'*"$value"*) return;; esac
-    last=$line
-  done
-  last=${{last//'"'/}}  # the watch shows only our own probe; as JSON, it would be redacted like a service log
-  echo "expected the Service $probe as $1 in a watch through the API of $(uname -n), within {EVENT_SECONDS} s; found" \\
-    "${{last:0:200}}" >&2
-  echo "Unless that shows another cause, the watch cache is stale because etcd's revision went back. Run on that master:" >&2
-  echo "{restart}" >&2
-  return 1
-}}
-exec {{events}}< <(echo "$BASHPID"; by=exec here get --raw "{_WATCH}$probe" --request-timeout={_WATCH_SECONDS}s < /dev/null 2>&1)
-read -r watcher <&"$events"
-seen ADDED; code=$?
-said=$(here delete service "$probe" -n {NAMESPACE} < /dev/null 2>&1) || {{ failed delete "$said"; code=1; }}
-[ $code != 0 ] || seen DELETED || code=1
-kill "$watcher" 2>/dev/null
-exec {{events}}<&-
-return $code
-"""
+    return (
+        shell_script("hosts/clients/openshift/probe.sh")
+        + assign(probe_namespace=NAMESPACE, probe_event_seconds=EVENT_SECONDS)
+        + assign(probe_watch_path=_WATCH, probe_watch_seconds=_WATCH_SECONDS)
+        + call("probe_master_api", restart)
+    )
 
 
 LIST = f"here get --raw '{_SERVICES}?resourceVersion=0' < /dev/null"

@@ -6,10 +6,10 @@ import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
-from posixpath import dirname
 from typing import ClassVar, Literal
 
 from requorum.common.parsing import utf8
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.tls.certificates import matches_name
 from requorum.hosts.clients.certificates import describe_expired, names_of
 from requorum.hosts.clients.openshift import config as master_config
@@ -44,14 +44,7 @@ def pending_path(component: Component) -> str:
     return f"/var/lib/requorum/restart-master-{component}"
 
 
-MOVED_OUT = f"""
-moved_out() {{  # print the command that moves a component's manifest back; fail if the manifest is in place
-  local label="openshift\\.io/component[^a-z]+$1\\b" at
-  [ -d {PODS} ] && ! grep -qsE "$label" {PODS}/* || return 1
-  at=$(grep -lsE "$label" {PODS.rpartition("/")[0]}/*/* | head -n 1)
-  echo "mv ${{at:-\\$(grep -rl 'openshift.io/component: $1' /root /home | head -n 1)}} {PODS}/"
-}}
-"""
+MOVED_OUT = shell_script("hosts/clients/openshift/moved_out.sh") + assign(master_pods=PODS)
 """Defines `moved_out COMPONENT`. OpenShift's documentation stops etcd by moving every manifest out of the directory."""
 
 _NOTES, _SUM, _CONFIG, _ORIGINAL = (f"--- requorum: {name} ---" for name in ("notes", "sum", "config", "found"))
@@ -60,56 +53,13 @@ NO_OC = "`oc exec` cannot save a snapshot without quorum. The data of this stati
 NOT_OPENSHIFT = "kubernetes"
 """The only output of COMMAND on a Kubernetes master, which another platform reads."""
 
-_BEGIN = f"""#: read the OpenShift master
-[ -d {dirname(master_config.PATH)} ] || [ ! -d {KUBEADM.directory} ] || {{ echo {NOT_OPENSHIFT}; exit 0; }}
-[ -f {master_config.PATH} ] && [ -r {master_config.PATH} ] || {{
-  [ $EUID -eq 0 ] && said='no such file' || said='Permission denied'  # only root can be sure that it is missing
-  echo "{master_config.PATH}: $said" >&2; exit 1; }}
-echo '{_NOTES}'
-{"".join(f"[ ! -e {pending_path(one)} ] || echo 'owes {one}'{chr(10)}" for one in COMPONENTS)}
-{"".join(f"! {is_begun(pending_path(one))} || echo 'began {one}'{chr(10)}" for one in COMPONENTS)}
-"""
-_STATIC = f"""{MOVED_OUT}
-# Up to 3.9 the components are systemd units. If a unit is masked or missing, it is a static pod, which {_SCRIPT} restarts.
-units=({{atomic-openshift,origin}}-master-{{{",".join(COMPONENTS)}}}.service)
-states=($(systemctl show -p LoadState "${{units[@]}}" 2>/dev/null))  # one per unit, in the same order
-script=
-for component in {" ".join(COMPONENTS)}; do
-  for n in "${{!units[@]}}"; do
-    one="${{units[n]}} ${{states[n]}}"
-    [[ $one != *-"$component.service LoadState=loaded" ]] || {{ echo "unit ${{one% *}}"; continue 2; }}
-  done
-  script={_SCRIPT}
-  ! back=$(moved_out "$component") || echo "moved $back"
-done
-for tool in $script oc curl ss; do
-  command -v "$tool" >/dev/null || [ -x "/usr/local/bin/$tool" ] || echo "missing $tool"
-done
-[ -r {KUBECONFIG} ] || echo 'missing {KUBECONFIG}'
-echo "clock $(date +%s)"
-shows() {{ echo "$1 $(base64 -w0 < "$2") $2"; }}  # print a certificate for the control node to check: openssl is slow
-sed -n 's,^[ -]*client-certificate-data: *\\([^ ]*\\),user \\1 {KUBECONFIG},p' {KUBECONFIG} 2>/dev/null | tr -d '\\042\\047\\r'
-# The API server's etcd client files. A missing one would otherwise only show at its restart, after the forced start.
-awk '/^etcdClientInfo:/ {{on=1; next}}  /^[^ #]/ {{on=0}}
-  on && $1 ~ /^(ca|certFile|keyFile):$/ {{print $1, ($2 ~ /^&/ ? $3 : $2)}}' \\
-  {master_config.PATH} | tr -d '\\042\\047\\r' | while read -r key file; do
-    [ -n "$file" ] || continue
-    case $file in /*) ;; *) file=$(dirname {master_config.PATH})/$file;; esac
-    [ -s "$file" ] || echo "missing $file"
-    [ "$key" != certFile: ] || [ ! -s "$file" ] || shows client "$file"
-  done
-# The serving certificate. oc on this host must address the API server by a name in it.
-file=$(awk '/^servingInfo:/ {{on=1; next}}  /^[^ #]/ {{on=0}}
-  on && $1 == "certFile:" && (at = match($0, /[^ ]/)) && (!least || at < least) {{least = at; file = $2 ~ /^&/ ? $3 : $2}}
-  END {{print file}}' {master_config.PATH} | tr -d '\\042\\047\\r')  # the least indented: namedCertificates has its own
-case $file in ''|/*) ;; *) file=$(dirname {master_config.PATH})/$file;; esac
-[ -z "$file" ] || if [ -s "$file" ]; then shows serving "$file"; else echo "missing $file"; fi
-echo "addresses $(hostname -I 2>/dev/null)"
-sed -n 's/^[[:space:]]*NO_PROXY=/proxy /p' {" ".join(ENVIRONMENT)} 2>/dev/null
-"""
-_FILES = f"""echo '{_SUM}'; sha256sum < {master_config.PATH} || exit 1
-echo '{_CONFIG}'; cat {master_config.PATH} || exit 1
-printf '\\n%s\\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null || true"""
+_STATIC = (
+    MOVED_OUT
+    + shell_script("hosts/clients/openshift/facts.sh")
+    + assign(master_kubeconfig=KUBECONFIG, pod_restart_script=_SCRIPT)
+    + call("print_master_facts", *COMPONENTS)
+    + f"\nsed -n 's/^[[:space:]]*NO_PROXY=/proxy /p' {' '.join(ENVIRONMENT)} 2>/dev/null"
+)
 _RECORDED_NOTES = ("owes", "began", "unit", "moved", "missing", "clock", "addresses")
 
 
@@ -121,8 +71,26 @@ def _recorded(output: str) -> str:
     return "\n".join([*lines, *digest.splitlines(), omitted(files)])
 
 
-COMMAND = filtered(_BEGIN + _STATIC + _FILES, _recorded)
-AGAIN = filtered(_BEGIN + _FILES, _recorded)
+def _command(*, with_static_facts: bool) -> str:
+    lines = [
+        "#: read the OpenShift master",
+        shell_script("hosts/clients/openshift/config_files.sh"),
+        assign(master_config=master_config.PATH),
+        call("require_master_config", KUBEADM.directory, NOT_OPENSHIFT),
+        call("echo", _NOTES),
+    ]
+    for component in COMPONENTS:
+        lines.append(f"[ ! -e {pending_path(component)} ] || echo 'owes {component}'")
+    for component in COMPONENTS:
+        lines.append(f"! {is_begun(pending_path(component))} || echo 'began {component}'")
+    if with_static_facts:
+        lines.append(_STATIC)
+    lines.append(call("print_master_config", ORIGINAL, _SUM, _CONFIG, _ORIGINAL))
+    return filtered("\n".join(lines), _recorded)
+
+
+COMMAND = _command(with_static_facts=True)
+AGAIN = _command(with_static_facts=False)
 """Reads only the configuration and the recovery's files. The rest of COMMAND is slow and does not change."""
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.common.progress import seconds_for
+from requorum.common.shell import assign, shell_script
 from requorum.hosts.changes.backup import SaveSnapshot
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.clients.openshift.api import oc_command
@@ -30,32 +31,16 @@ class SaveSnapshotByOc(SaveSnapshot):
         return f"oc exec master-etcd-<this host> -- etcdctl snapshot save {inside}; mv {inside} {to}/snapshot.db"
 
     def act(self) -> str:
-        file = quote(f"{self.data_dir}/{_NAME}")
-        oc = oc_command(self.server)
-        patience = seconds_for(self.size, base=500)
-        return f"""PATH=$PATH:/usr/local/bin
-by_oc() {{
-  local pod words said url ca cert key
-  # Ask the container for the pod's name: the node name may differ from the host name.
-  pod=$(timeout -k 1 10 docker ps --filter label=io.kubernetes.container.name=etcd \
-    --filter label=io.kubernetes.pod.namespace=kube-system \
-    --format '{{{{.Label "io.kubernetes.pod.name"}}}}' 2>/dev/null | head -n 1)
-  [ -n "$pod" ] || pod=master-etcd-$(uname -n | tr '[:upper:]' '[:lower:]')
-  own_access
-  words="--endpoints=$url --cacert=$ca --cert=$cert --key=$key --command-timeout={patience:.0f}s"
-  rm -f {file} {file}.part {FALLBACK} || return 1
-  # The exit code of oc is unreliable, so check for the file.
-  said=$(timeout {patience + 40:.0f} {oc} exec -n kube-system "$pod" -c etcd -- \
-    /bin/sh -c "ETCDCTL_API=3 etcdctl $words snapshot save {self.data_dir}/{_NAME}" < /dev/null 2>&1)
-  [ -s {file} ] && mv -fT {file} snapshot.db && echo "saved by oc exec in the pod $pod" && return
-  rm -f {file} {file}.part
-  echo "oc exec in the pod $pod saved nothing (${{said:-no output}}), so etcdctl was run on the host instead" | tee {FALLBACK}
-  {super()._saved()}
-}}
-{super().act()}"""
+        variables = assign(
+            oc_snapshot=f"{self.data_dir}/{_NAME}",
+            oc_snapshot_seconds=round(seconds_for(self.size, base=500)),
+            oc_fallback_note=FALLBACK,
+        )
+        fallback = f"save_snapshot_without_oc() {{ {super()._saved()}; }}\n"
+        return shell_script("hosts/clients/openshift/snapshot.sh") + variables + fallback + super().act()
 
     def _saved(self) -> str:
-        return "by_oc"
+        return f"save_snapshot_by_oc {oc_command(self.server)}"
 
     def _other_files(self) -> tuple[str, ...]:
         return (*super()._other_files(), FALLBACK)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.facts.network import peers
@@ -22,29 +23,6 @@ _START_SECONDS = 30
 """How long a starting etcd may wait for names and peers before it answers."""
 _BUSY_TICKS, _BUSY_BYTES = 30, 1 << 18
 """More CPU time (in 1/100 s) and more I/O than timers and log lines take during the samples."""
-
-_SAMPLE = r"""
-sample() {  # prints a `_Sample`, and sets `waiting` to the threads that are in uninterruptible sleep
-  local stat task
-  read -r stat < /proc/$pid/stat || { echo exited=yes; exit 0; }
-  read -ra stat <<< "${stat##*) }"
-  waiting=
-  for task in $(grep -l '^State:.D' /proc/$pid/task/*/status); do  # The freezer of cgroup v1 shows as D too.
-    grep -q refrigerator "${task%status}wchan" || { task=${task%/status}; waiting+=" ${task##*/}"; }
-  done
-  echo sample=$((stat[11] + stat[12])) "${stat[9]}" "$(grep -E '^(.char|read_bytes)' /proc/$pid/io | total)" \
-    "$(grep -h ctxt_switches /proc/$pid/task/*/status | total)" \
-    "$(timeout 1 stat -c %s "$etcd_data_dir"/member/snap/* | total)" $waiting
-} 2>/dev/null
-total() { awk '{sum += $NF} END {printf "%.0f", sum}'; }
-is_deadlocked() {  # succeeds if etcd serves HTTP to this client, but lets a request time out that needs no quorum
-  local url ca cert key said
-  [ -n "$etcd_inner_data_dir" ] || local inside=()
-  own_access
-  [[ -z $etcd_login && $(limit=0.3 ask "$url" "$ca" "$cert" "$key") == ANSWERED ]] &&
-    ! said=$(ctl endpoint status 2>&1) && [[ $said == *DeadlineExceeded* && $said != *connection* ]]
-}
-"""
 
 
 class State(Enum):
@@ -81,23 +59,22 @@ class _Sample(NamedTuple):
 def command(conf: EtcdConfig, pid: int, *, has_status: bool, is_thorough: bool) -> str:
     """Return the command that observes a process. Unless `is_thorough`, it ends as soon as etcd answers its peer URL."""
     url = next(filter(peers.can_probe, conf.peer_urls), "")
-    answer = "ANSWERED" if has_status else f"$({peers.ask(conf, url)})" if url else "UNREACHABLE"
-    look_closer = ":" if has_status else "! is_deadlocked || answer=SILENT"
-    return f"""#: observe whether etcd makes progress
-pid={pid}{CTL}{IS_RUNNING}{peers.ASK}{_SAMPLE}
-answer={answer}
-case $answer in ANSWERED | REJECTED*) answer=ANSWERED; {look_closer if is_thorough else "exit 0"};; esac
-echo "answer=$answer"
-etcd_lives {_START_SECONDS} || echo young=yes
-sample
-for _ in {{2..{_SAMPLES}}}; do
-  sleep 0.5; sample
-  [[ $answer != ANSWERED || -n $waiting ]] || exit 0
-done
-for path in "$etcd_data_dir" "$etcd_wal_dir"; do
-  timeout 1 findmnt -nro SOURCE,TARGET -T "$path" | tail -n 1 | sed 's/ / on /; s/^/disk=/'
-done
-"""
+    if has_status:
+        answer = "ANSWERED"
+    elif url:
+        answer = f'"$({peers.ask(conf, url)})"'
+    else:
+        answer = "UNREACHABLE"
+    return (
+        "#: observe whether etcd makes progress\n"
+        + assign(pid=pid, has_status=has_status, is_thorough=is_thorough)
+        + assign(sample_count=_SAMPLES, start_seconds=_START_SECONDS)
+        + CTL
+        + IS_RUNNING
+        + peers.ASK
+        + shell_script("hosts/facts/machine/activity.sh")
+        + f"observe_activity {answer}\n"
+    )
 
 
 def parse(output: str, process: Process) -> Activity:

@@ -17,107 +17,29 @@ from requorum.remote.recording import filtered, omitted
 _DELETED = " (deleted)"
 _UNSEEN = " (not seen from the host)"
 
-ONLY_OPEN = r"""
-has_open() {  # succeeds if process $1 (/proc/PID) has file $2 open; tries low descriptors first, before the sockets
-  local digits fd
-  for digits in '?' '??' '*'; do
-    for fd in "$1"/fd/$digits; do [ "$fd" -ef "$2" ] && return; done
-  done
-  return 1
-}
-unseen() {  # sets `held` to the open files of $1 that are not in $data and $wal; succeeds if there are any
-  local segments=("$wal"/*.wal) fd path place
-  held=
-  # etcd deletes old segments itself, so check the newest. A healthy host returns here, without starting a process.
-  has_open "$1" "$data/member/snap/db" && has_open "$1" "${segments[@]: -1}" && return 1
-  while read -r fd path; do
-    place=${path%' (deleted)'}
-    case $place in */db) place=$data/member/snap/db;; *) place=$wal/${place##*/};; esac
-    [ "$1/fd/$fd" -ef "$place" ] && continue
-    [[ $path == *' (deleted)' ]] || [ "$1/fd/$fd" -ef "$path" ] || path+=' (not seen from the host)'
-    held+="$fd $path//"
-  done < <(find "$1/fd" -type l -printf '%f %l\n' 2>/dev/null | grep -E '/(snap/db|[0-9a-f-]+\.wal)( \(deleted\))?$')
-  [ -n "$held" ]
-}
-only_open() {  # sets `held` to the files that etcd $1 (/proc/PID) has open outside its configured directories
-  local data=${etcd_data_dir%/} wal=$etcd_wal_dir
-  held=
-  [ -n "$etcd_data_dir" ] || return 0
-  # Check twice: etcd briefly looks like this when it receives a snapshot or opens a new segment.
-  if unseen "$1"; then sleep 0.3; unseen "$1"; fi
-  return 0
-}
-"""
+ONLY_OPEN = shell_script("hosts/facts/machine/open_files.sh")
 """Shell: `only_open /proc/PID` sets `held` for `parse_open_files`. It compares inodes, because a container has its own mounts.
 
 etcd keeps using its open files after their directory was deleted, moved, replaced or mounted over.
 """
 
+# These two are functions instead of variables, because a detached guard takes only functions along.
+_IS_WORKLOAD = f"is_workload_etcd() {{ {is_workload('$1')}; }}\n"
+_IS_PROXY = f"is_proxy_argument() {{ case $1 in {PROXIES}) return 0;; esac; return 1; }}\n"
 
-_IS_OWN = (
-    shell_script("hosts/facts/machine/process.sh")
-    + """
-is_exiting_at_fence() {  # succeeds if a supervisor has just started process $1 on a fenced data directory
-  local fd stat up
-  [ -f "$etcd_fence" ] || return 1
-  for fd in "$1"/fd/*; do [ ! "$fd" -ef "$etcd_data_dir/member/snap/db" ] || return 1; done
-  { read -r stat < "$1/stat" && read -r up _ < /proc/uptime; } 2>/dev/null || return 0
-  read -ra stat <<< "${stat##*) }"
-  [[ ${stat[0]} == Z ]] || ((${up%.*} - stat[19] / 100 < 5))
-}
-is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and is not shown to be another application's
-  local name groups unit
-  { read -r name < "$1/comm"; } 2>/dev/null && [[ $name == etcd || $name == "${etcd_comm:-etcd}" ]] || return 1
-  ! is_exiting_at_fence "$1" || return 1
-  [ -z "$etcd_neighbours" ] || { read -rd '' groups < "$1/cgroup"; } 2>/dev/null
-  for unit in $etcd_neighbours; do [[ $groups$'\\n' != */"$unit"[/$'\\n']* ]] || return 1; done
-  ! is_other_member "$1" || return 1
-"""
-    + f"  ! {is_workload('$1')}\n}}\n"
-)
+_IS_OWN = shell_script("hosts/facts/machine/process.sh") + _IS_WORKLOAD
 
 _LIST = (
-    f"""#: list the running etcd processes{ONLY_OPEN}{_IS_OWN}"""
-    + """
-for folder in /proc/[0-9]*; do
-  is_own_etcd "$folder" || continue
-  read -r stat < "$folder/stat" || continue
-  set -- ${stat##*) }
-  [ "$1" = Z ] && continue
-  argv=$(base64 -w0 < "$folder/cmdline") && environ=$(base64 -w0 < "$folder/environ") || continue
-  group=
-  while IFS=: read -r _ controller path; do  # systemd's cgroup, under cgroup v1 or v2
-    case $controller in ''|name=systemd) [ "$path" = / ] || group=$path;; esac
-  done 2>/dev/null < "$folder/cgroup"
-  only_open "$folder"
-  printf '%s %s %s %s %s\\n' "${folder#/proc/}" "${20}" "$argv" "$environ" "${group// /_}${held:+ $held}"
-done
-"""
+    "#: list the running etcd processes\n"
+    + ONLY_OPEN
+    + _IS_OWN
+    + shell_script("hosts/facts/machine/process_list.sh")
+    + "list_etcd_processes\n"
 )
 _INFO_FLAGS = frozenset({"--version", "-version", "--help", "-help", "-h"})
 _FORCE_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
 
-
-IS_RUNNING = (
-    FIRST_ARGUMENT
-    + _IS_OWN
-    + f"""
-etcd_lives() {{  # with $1: for at least that many seconds
-  local comm asked stat up
-  for comm in /proc/[0-9]*/comm; do
-    is_own_etcd "${{comm%/comm}}" || continue
-    # Ignore proxies, and the `etcd --version` of a concurrent survey.
-    asked_for "$comm"
-    case $asked in --version|{PROXIES}) continue;; esac
-    [ -n "$1" ] || {{ [ -e "$comm" ] && return 0; continue; }}
-    {{ read -r stat < "${{comm%comm}}stat" && read -r up _ < /proc/uptime; }} 2>/dev/null || continue
-    read -ra stat <<< "${{stat##*) }}"  # field 20 from here is the start time, in 1/100 s since boot
-    [ $((${{up%.*}} - stat[19] / 100)) -lt "$1" ] || return 0
-  done
-  return 1
-}}
-"""
-)
+IS_RUNNING = FIRST_ARGUMENT + _IS_OWN + _IS_PROXY + shell_script("hosts/facts/machine/etcd_lives.sh")
 """Shell: `etcd_lives [SECONDS]` succeeds if an etcd process that may be a member is running."""
 
 
@@ -149,8 +71,8 @@ class OpenFile:
 
 def parse_open_files(text: str) -> tuple[OpenFile, ...]:
     """Parse the value that `only_open` sets. Raises ValueError for anything else."""
-    found = (part.partition(" ") for part in text.split("//") if part)
-    return tuple(OpenFile(int(number), path) for number, _, path in found)
+    entries = (part.partition(" ") for part in text.split("//") if part)
+    return tuple(OpenFile(int(number), path) for number, _, path in entries)
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +151,7 @@ def parse(output: str) -> tuple[Process, ...]:
 
     Proxies are left out, as are processes that only print their version or help, such as those that the survey starts.
     """
-    found = []
+    processes = []
     for line in output.splitlines():
         words = line.split(" ", 5)
         if len(words) < 4 or not words[0].isdigit() or not words[1].isdigit():
@@ -243,21 +165,23 @@ def parse(output: str) -> tuple[Process, ...]:
             continue
         environ = dict(pair.partition("=")[::2] for pair in pairs if pair.startswith("ETCD_"))
         open_only = parse_open_files("".join(words[5:]))
-        found.append(Process(int(words[0]), int(words[1]), tuple(argv), environ, "".join(words[4:5]), open_only))
-    return tuple(found)
+        processes.append(Process(int(words[0]), int(words[1]), tuple(argv), environ, "".join(words[4:5]), open_only))
+    return tuple(processes)
 
 
 def recorded(output: str) -> str:
     """Return what may be recorded of the output of `COMMAND`: each process with its redacted flags and variables."""
     try:
-        found = parse(output)
+        processes = parse(output)
     except ValueError:
         return omitted(output)
     lines = []
-    for one in found:
-        lines.append(f"{one}, started at tick {one.started}: etcd {redact_arguments([*one.argv[1:]])}".rstrip())
-        lines += [f"  {redact_assignment(f'{name}={value}')}" for name, value in one.environ.items()]
-        lines += [f"  open, but not in the configured directories: {file}" for file in one.only_open]
+    for process in processes:
+        lines.append(
+            f"{process}, started at tick {process.started}: etcd {redact_arguments([*process.argv[1:]])}".rstrip()
+        )
+        lines += [f"  {redact_assignment(f'{name}={value}')}" for name, value in process.environ.items()]
+        lines += [f"  open, but not in the configured directories: {file}" for file in process.only_open]
     return "".join(f"{line}\n" for line in lines)
 
 

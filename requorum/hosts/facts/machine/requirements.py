@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from requorum.common.shell import shell_script
 from requorum.remote.probes.disk import Room
 
 PACKAGES = {
@@ -35,16 +36,7 @@ echo "missing=$missing"
 """
 """Shell: prints which of these programs are not installed."""
 
-_DISKS = r"""
-disk() { nearest "$2"; echo "disk=$1 $(stat -L -c '%d %u' "$near") $(stat -f -c '%a %S %c %d %b %f' "$near")"; }
-disk data "${data:-/var/lib/etcd}"
-disk backup "$backup"
-[[ $wal/ == "$data"/* ]] || {
-  disk wal "$wal"
-  [[ -n $wal_needed || ! -d $wal || $(stat -L -c %d "$wal") == "$(nearest "$data"; stat -L -c %d "$near")" ]] ||
-    echo "wal_used=$(du -s -D -B1 "$wal" 2>/dev/null | cut -f 1)"
-}
-"""
+_DISKS = shell_script("hosts/facts/machine/disks.sh") + "print_disks\n"
 
 _SANDBOX = r"""
 if [ $EUID = 0 ] && type -P unshare > /dev/null; then
@@ -52,70 +44,7 @@ if [ $EUID = 0 ] && type -P unshare > /dev/null; then
 fi
 """
 
-_ACCESS = r"""
-is_denied() {  # succeeds if etcd's user lacks access $2 (enter, or full) to directory $1, whatever its parents allow
-  local at=/proc/self/fd/0 more=()
-  [ "$2" = enter ] || more=(-a -r $at -a -w $at)
-  # The program `test` of uutils ignores ACLs and supplementary groups.
-  chroot --userspec="$uid:$gid" --groups="$groups" / bash --norc -c 'test "$@"' test -x $at "${more[@]}" 2>/dev/null < "$1"
-  [ $? = 1 ]
-}
-use_of() {  # prints whether directory $1 contains anything but the way to etcd's directories
-  local entry
-  [ -z "$(needed_in "$1" /mnt /media)" ] || { echo shared; return; }
-  while IFS= read -rd '' entry; do
-    entry=${entry%.tmp}
-    [[ $'\n'$own_paths == *$'\n'"$entry"/* ]] || { echo shared; return; }
-  done < <(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found -print0)
-  echo dedicated
-}
-print_denied() {
-  local name value uid gid groups at; local -A property=() seen=()
-  while IFS== read -r name value; do property[${name:-none}]=$value; done \
-    < <(show_unit -p Group -p SupplementaryGroups -p DynamicUser)
-  [ "${property[DynamicUser]}" != yes ] || return 0  # systemd creates the user at each start, and gives it the directory
-  if uid=$(id -u -- "$user" 2>/dev/null); then gid=$(id -g -- "$user") groups=$(id -G -- "$user")
-  elif [[ $user != *[!0-9]* ]]; then uid=$user gid=$user groups=$user
-  else echo "unknown_user=$user"; return
-  fi
-  gid=${property[Group]:-$gid} groups+=${property[SupplementaryGroups]:+ ${property[SupplementaryGroups]}}
-  groups=${groups// /,}
-  at=$(chroot --userspec="$uid:$gid" --groups="$groups" / find -L "$data/member" "$wal" ! -name requorum.tmp \
-    ! \( -readable -writable \) -print -quit 2>&1) && [ -z "$at" ] && ! is_denied "$data" full && echo data_usable=yes
-  while read -r at; do
-    at=${at%/}
-    while at=${at%/*}; [[ $at == /?* && -z ${seen[$at]} ]]; do
-      seen[$at]=yes
-      [ -d "$at" ] && is_denied "$at" enter && echo "denied=parent $(use_of "$at") $at"
-    done
-  done <<< "$own_paths"
-  for at in "${own[@]}"; do [ -d "$at" ] && is_denied "$at" full && echo "denied=own dedicated $at"; done
-  [ -n "${own[1]}" ] || return 0
-  at=$(dirname "$wal")  # etcd creates a WAL next to its directory, and renames it
-  if [ ! -d "$at" ]; then echo "denied=wal-parent dedicated $at"
-  elif is_denied "$at" full; then echo "denied=wal-parent $(use_of "$at") $at"
-  fi
-}
-print_if_of_root() {  # for directory $2 of kind $1; a missing one has its nearest parent's owner, and mode 0
-  local use=dedicated owner group mode
-  nearest "$2"
-  read -r owner group mode < <(stat -L -c '%u %g %a' "$near")
-  if [ ! -d "$2" ]; then mode=0; elif [ "$1" != own ]; then use=$(use_of "$2"); fi
-  [ "$owner" != 0 ] || echo "of_root=$group $mode $1 $use $2"
-}
-print_access() {
-  local at own_paths own=("$data")
-  [[ $wal/ == "$data"/* ]] || own+=("${wal%/}")
-  own_paths=$({ printf '%s\n' "${own[@]}"; readlink -m -- "${own[@]}"; } | sed 's,$,/,')
-  if of_image "$shown"; then
-    for at in "${own[@]}"; do print_if_of_root own "$at"; done
-    [ -z "${own[1]}" ] || print_if_of_root wal-parent "$(dirname "$wal")"
-    find -H "$data/member" "$wal" ! -name requorum.tmp -user 0 ! -perm /go=w -printf 'root_only=yes\n' -quit 2>/dev/null || true
-  elif [ "${user:-root}" != root ]; then print_denied
-  fi
-}
-[[ $EUID != 0 || -z $data ]] || print_access
-"""
+_ACCESS = shell_script("hosts/facts/machine/access.sh") + "print_access\n"
 
 COMMAND = _DISKS + _SANDBOX + _ACCESS
 """Shell: a part of the command of `hosts.facts.machine.system`, whose variables and functions it uses."""

@@ -2,7 +2,7 @@
 # Ask a running etcd why it does not serve. It prints KEY=VALUE lines, which running.py parses.
 #
 # Arguments: PID [advertised=URL | listen=URL | metrics=URL]...
-# It needs `ctl` and `own_access` from facts/shell.py, and `ask` and `inside` from facts/network/peers.py.
+# It needs `ctl` and `own_access` from ctl.sh, and `ask` and `inside` from network/peers.sh.
 
 declare -a inside
 process=/proc/$1
@@ -27,9 +27,15 @@ show_limits() {
 # Count the accepted connections by local address and port, and by remote address. Only those have an inode.
 show_connections() {
     cat "$process/net/tcp" "$process/net/tcp6" | awk '
+        # State 0A is a listening socket. An address ends with a port of four hexadecimal digits.
         $4 == "0A" {listening[substr($2, length($2) - 3)]; next}
         $10 + 0 > 0 {count[$2 " " substr($3, 1, length($3) - 5)]++}
-        END {for (ends in count) if (substr(ends, index(ends, ":") + 1, 4) in listening) print "connections=" count[ends], ends}'
+        END {
+            for (ends in count) {
+                local_port = substr(ends, index(ends, ":") + 1, 4)
+                if (local_port in listening) print "connections=" count[ends], ends
+            }
+        }'
 }
 
 # Print the variables that Go itself obeys. The user and password of a proxy do not leave the host.
@@ -42,6 +48,7 @@ show_environment() {
 # Make a linearizable read at URL $2. Print who answers it, or how far a request gets.
 read_at() {
     local kind=$1 etcd_client_urls=$2 url ca cert key response
+    # An advertised URL is tried from where `ctl` connects. A listening one is in etcd's own network.
     if [ "$kind" = advertised ]; then
         [ -n "${etcd_inner_data_dir:-}" ] || inside=()
     elif [ ${#inside[@]} -gt 0 ]; then
@@ -63,18 +70,20 @@ read_at() {
     fi
 }
 
-# Print the response to a request for path $2 at URL $1.
+# Print the response to a request for a path.
 http_get() {
-    local address=${1#*://} url ca cert key
+    local base_url=$1 path=$2 address=${1#*://} url ca cert key
     address=${address%%/*}
     local host=${address%:*} port=${address##*:}
-    if [[ $1 == https:* ]]; then
+    if [[ $base_url == https:* ]]; then
         own_access
-        timeout 2 "${inside[@]}" openssl s_client -quiet -connect "$address" ${cert:+-cert "$cert" -key "$key"}
+        timeout 2 "${inside[@]}" openssl s_client -quiet -connect "$address" \
+            ${cert:+-cert "$cert" -key "$key"}
     else
-        # shellcheck disable=SC2016
-        timeout 2 "${inside[@]}" bash -c 'exec 3<> "/dev/tcp/$0/$1" && cat >&3 && cat <&3' "${host//[][]/}" "$port"
-    fi < <(printf 'GET %s HTTP/1.0\r\n\r\n' "$2")
+        # shellcheck disable=SC2016  # The inner bash expands these.
+        timeout 2 "${inside[@]}" bash -c 'exec 3<> "/dev/tcp/$0/$1" && cat >&3 && cat <&3' \
+            "${host//[][]/}" "$port"
+    fi < <(printf 'GET %s HTTP/1.0\r\n\r\n' "$path")
 }
 
 # Print the commit index at metrics URL $1, or nothing if the member has no leader.
@@ -87,11 +96,12 @@ commit_index() {
 
 # A member names its leader for a moment after quorum is lost, so it must also pass its health check or commit entries.
 check_metrics() {
-    local before
-    before=$(commit_index "$1")
+    local metrics_url=$1 before
+    before=$(commit_index "$metrics_url")
     [ -n "$before" ] || return
-    if http_get "$1" /health | grep -qE '"health": ?"?true' || [[ $(commit_index "$1") -gt $before ]]; then
-        echo "commits=$1"
+    if http_get "$metrics_url" /health | grep -qE '"health": ?"?true' ||
+        [[ $(commit_index "$metrics_url") -gt $before ]]; then
+        echo "commits=$metrics_url"
     fi
 }
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-import shlex
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
 from requorum.common.parsing.backup_names import ASIDE_PREFIX, BACKUP_PREFIX, BACKUP_STEM
-from requorum.common.shell import shell_script
+from requorum.common.shell import assign, shell_script
 from requorum.hosts.facts.machine import requirements
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.machine.process import IS_RUNNING
@@ -30,57 +29,8 @@ RAN = "-ran-"
 """Added, with a number, to a directory of saved segments once etcd has run and another record is appended."""
 
 
-_IMAGE_VERSIONS = r"""
-print_versions() {  # of the programs in the image whose root is $1, in the form that `parse_versions` reads
-  local name path output version given
-  path=$(program_in "$1" etcd) && version=$(etcd_version "$path") && [ -n "$version" ] || return 1
-  printf '%s\n' "etcd=$version" etcd_from=
-  for name in etcdctl etcdutl; do  # the same choice as `tool` makes once the programs are extracted
-    given=${name}_path output=
-    path=${!given}
-    [[ -x $path && $path != */requorum/tools* ]] || path=$(program_in "$1" $name) ||
-      [[ $name == etcdctl || $version == 3.[0-5].* ]] || path=$(type -P etcdutl)
-    [ -z "$path" ] || output=$(ETCDCTL_API=3 "$path" version 2>/dev/null)
-    [[ $output =~ $name' version: '([^[:space:]]+) ]] && echo "$name=${BASH_REMATCH[1]}" || [ $name = etcdutl ] || echo $name=
-  done
-}
-"""
-
 _VERSIONS = (
-    IMAGE_FILES
-    + _IMAGE_VERSIONS
-    + r"""
-etcd= client= from=
-binary=$(etcd_binary "$shown") && etcd=$(etcd_version "$binary")
-etcdctl=$(tool etcdctl)  # after etcd, or a container that starts in between would seem to lack etcdctl
-if [ -n "$etcd" ] || ! has_inspectable_image || ! with_image "$etcd_image" print_versions; then
-# A reinstalled host has not pulled the image yet. kubeadm's tags are etcd's version and a build number.
-! has_inspectable_image || [[ -n $etcd || ! ${etcd_image%@*} =~ :v?(3\.[0-9]+\.[0-9]+)(-[0-9]+)?$ ]] || {
-  etcd=${BASH_REMATCH[1]} etcdctl=; }
-if [ -z "$etcd" ] && of_image "$shown"; then  # no container is running, so read the version from the log
-  etcd=$(etcd_log 20000 | sed -nE 's/.*("etcd-version":"|etcd Version: )([0-9][0-9A-Za-z.+~-]*).*/\2/p' | tail -n 1)
-"""
-    # The host's own etcd may be another version, so it counts only if the recovery has to use it.
-    + f"""  [ -n "$etcd" ] || [ ! -e {NO_TOOLS} ] || {{ etcd=$(etcd_version "$(type -P etcd)"); from=${{etcd:+host}}; }}
-fi
-# Nor do the host's other programs count, because a recovery extracts those of the image.
-is_replaced() {{ [[ -n $etcd && ! -e $binary && ! -e {NO_TOOLS} && $1 != "$2" ]] && of_image "$shown"; }}
-"""
-    + r"""! is_replaced "$etcdctl" "$etcdctl_path" || etcdctl=
-[ -z "$etcdctl" ] || client=$(ETCDCTL_API=3 "$etcdctl" version 2>/dev/null)
-[[ $client == *'etcdctl version: '* ]] || client=
-client=${client#*'etcdctl version: '}; client=${client%%$'\n'*}
-if [ -z "$client$from" ] && [ ! -e "$etcdctl" ] && [ ! -e "$binary" ] && of_image "$shown"; then
-  client=$etcd  # both come from one image, and a crash-looping container may be gone before etcdctl is asked
-fi
-utility=
-etcdutl=$(tool etcdutl) && ! is_replaced "$etcdutl" "$etcdutl_path" && utility=$("$etcdutl" version 2>/dev/null)
-[[ $utility == *'etcdutl version: '* ]] || utility=
-utility=${utility#*'etcdutl version: '}; utility=${utility%%$'\n'*}
-[[ -n $from || -e $binary ]] || ! of_image "$shown" || from=assumed
-printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client" ${utility:+"etcdutl=$utility"}
-fi
-"""
+    IMAGE_FILES + shell_script("hosts/facts/machine/versions.sh") + assign(no_tools_note=NO_TOOLS) + "print_versions\n"
 )
 
 VERSIONS_COMMAND = (
@@ -102,7 +52,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         versions: Also ask the binaries for their versions, and read `Provisions`. These are the slowest parts, and only
             the first survey needs them.
     """
-    return (
+    definitions = (
         "#: inspect the machine: disk space, directories, ports, clock, tools\n"
         + NEEDED
         + LOG
@@ -113,151 +63,25 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + NEARBY
         + shell_script("hosts/facts/machine/volumes.sh")
         + shell_script("remote/probes/unmounted.sh")
-        + (
-            f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
-            + f"backup_stem={BACKUP_STEM} aside_prefix={ASIDE_PREFIX}\n"
-            + r"""
-data=$etcd_data_dir; root=${data:+/}; data=${data%/}
-wal=${etcd_wal_dir:-$data/member/wal}
-# Builtins are used wherever possible, as starting a process is slow on a busy host.
-nearest() {  # sets `near` to directory $1, or to its nearest existing parent
-  near=$1
-  while [ ! -d "$near" ]; do
-    case $near in */*) near=${near%/*}; near=${near:-/};; *) near=.;; esac
-  done
-}
-writable() { nearest "$1"; [ -w "$near" ] && { [ -d "$1" ] || ! { [ -e "$1" ] || [ -L "$1" ]; }; }; }
-free() {
-  local bytes=
-  nearest "$2"
-  { read -r _; read -r source _ _ bytes _ mounted; } < <(df -P -B1 "$near")
-  echo "$1=$bytes"
-}
-machine= boot= name=
-{ read -r machine < /etc/machine-id; read -r boot < /proc/sys/kernel/random/boot_id
-  read -r name < /proc/sys/kernel/hostname; } 2>/dev/null
-echo "uid=$EUID"
-echo "hostname=$name"
-echo "machine=$machine"
-echo "boot=$boot"
-echo "clock=$(date +%s.%N)"
-read -r uptime _ < /proc/uptime && echo "uptime=$uptime"
-shown=$'\n'$(show_unit -p ExecStart -p User -p LoadState)
-user=
-[[ $shown != *$'\n'User=* ]] || { user=${shown#*$'\n'User=}; user=${user%%$'\n'*}; }
-echo "ports=$(other_ports)"
-"""
-            + f'echo "addresses=$({OWN_ADDRESSES})"\n'
-            + (f"{LISTENERS}\n{_VERSIONS}" if versions else "")
-            + f"[ ! -e {MASTER_CONFIG} ] || echo master=yes\n"
-            + r"""
-free data_free "${data:-/var/lib/etcd}"
-needed= wal_needed= used=0
-[ -z "${data:-$root}" ] || needed=$(needed_in "${data:-$root}")
-[[ $wal/ == "$data"/* ]] || wal_needed=$(needed_in "$wal" ${data:+"$data"})
-echo "data_needed=${needed//$'\n'///}"
-echo "wal_needed=${wal_needed//$'\n'///}"
-[ -n "$needed$wal_needed" ] || while read -r size _; do used=$((used + size)); done \
-  < <(du -s -D -B1 --exclude="$backup_stem*" "$data" "$data"/member{,/snap} "$wal" 2>/dev/null)  # each may be a link
-echo "data_used=$used"
-[ -d "${data:-$root}" ] && echo data_there=yes || echo data_there=
-shopt -s nullglob dotglob
-entries= aside= wal_entries= segments=("$wal"/*wal)
-[ -z "$data" ] || for path in "$data"/*; do [ "$path" = "$etcd_fence" ] || entries+=${path##*/}/; done
-[ -z "$data" ] || for path in "$data"/$aside_prefix*/{,log/}[0-9]*; do
-  path=${path#"$data"/$aside_prefix}; aside+=${path%/*}//
-done
-[[ $wal/ == "$data"/* ]] || for path in "$wal"/*; do wal_entries+=${path##*/}/; done
-shopt -u nullglob dotglob
-echo "data_entries=$entries"
-echo "wal_entries=$wal_entries"
-echo "data_aside=$aside"
-echo "data_wal=${#segments[@]}"
-# A masked or missing unit does not report its user, so the expected owner is unknown.
-# requorum.tmp is left by an interrupted change and is not etcd's file.
-# The owner of a symlink does not matter, only that of its target.
-foreign() {
-  find -H "$@" ! -name requorum.tmp ! -type l \( $whose ! -perm -u=rw -o -type d ! -perm -u=x \) -print -quit 2>/dev/null
-}
-whose="! -user ${user:-root} -o"; [[ $shown == *$'\n'LoadState=loaded* ]] || whose=
-at=$(foreign "$data" -maxdepth 0)
-at=${at:-$(foreign "$data/member" "$data/member/snap" "$wal")}
-echo "data_foreign=$at"
-[ -z "$at" ] || stat -Lc 'data_access=owner %U:%G, mode %a' "$at"
-free backup_free "$backup"
-case $source in
-  localhost:*|127.*) ;;  # local to each host
-  //*|[!/]*:/*) at=$(readlink -m -- "$backup"); echo "backup_remote=$source${at#"${mounted%/}"}";;
-esac
-at= inside=
-[ -z "$data" ] || { read -r at; while read -r folder; do [[ $at/ != "$folder"/* ]] || inside=$folder; done; } \
-  < <(readlink -m -- "$backup" "$wal" "$data" /etc/etcd)
-echo "backup_inside=$inside"
-half_copies=
-for path in "$backup"/etcd-*.part "$backup"/etcd-snapshot-*/*.part "$backup"/etcd-scratch-*; do
-  [ ! -e "$path" ] || half_copies+=$path//
-done
-echo "half_copies=$half_copies"
-error=
-while read -r line; do
-  [[ -z $line || $line == *'No such file or directory'* ]] || { error=$line; break; }
-done < <(ls -A "$data/" "$wal/" 2>&1 > /dev/null)
-echo "data_error=$error"
-echo "unmounted=$(unmounted "$data" "$data/member/snap" "$wal")"  # `member` and its entries may be symlinks
-[ -z "$data" ] || echo "mounted_within=$(mounted_within "$data" "$wal")"
-led_away= near_by=
-[ -z "$data" ] || [ "${#segments[@]}" -gt 0 ] || led_away=$(led_away "$data" "$wal")
-# etcd creates one segment when it starts empty. A second segment means that it was written to.
-[ -z "$data" ] || [ "${#segments[@]}" -gt 1 ] || near_by=$(near_by "$data" "$wal" "$backup")
-echo "led_away=$led_away"
-echo "near_by=$near_by"
-[[ -z $data || -z $etcd_image || ${#segments[@]} -gt 1 ]] || echo "volume_data=$(unused_volume_data "$data")"
-[ -s "$data/member/snap/db" ] && echo database=yes || echo database=
-unwritable= of_pods=
-is_run_by_kubelet && of_pods=${pod_dir%/*}
-mapfile -t config_files <<< "$etcd_config_files"
-config_places=()
-for file in "${config_files[@]}"; do  # a packaged unit is overridden by a drop-in, so /usr may be read-only
-  [[ $file != /* || $file == /usr/lib/* || $file == /lib/* ]] || config_places+=("${file%/*}")
-done
-for file in /etc/origin/master/master-config.yaml /etc/sysconfig/flanneld /etc/kubernetes/manifests/kube-apiserver.yaml; do
-  [ ! -e $file ] || config_places+=("${file%/*}")  # of etcd's clients
-done
-[[ ! -e /run/lock && ! -L /run/lock ]] || config_places+=(/run/lock)  # otherwise the run creates it
-for place in "${config_places[@]}" $of_pods /etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup"; do
-  [[ //$unwritable != *"//$place//"* ]] || continue
-  # A dangling link in `member` is moved aside with it before anything is written there.
-  [[ $place != "$data/member/wal" || $led_away != "$place -> "* ]] || continue
-  # Check subdirectories too, as `member` may be a symlink, but do not list them if the data directory is listed.
-  writable "$place" || [[ -n $data && $place == "$data"/* && //$unwritable == *"//$data//"* ]] || unwritable+=$place//
-  [ -w "$near" ] || findmnt -nro OPTIONS,TARGET -T "$near" 2>/dev/null | tail -n 1 | sed -nE 's/^ro(,[^ ]*)? /read_only=/p'
-done
-# Not even root can replace an immutable file. On a joining host, that would only show after its member was added.
-for file in "${config_files[@]}"; do
-  [[ //$unwritable == *"//${file%/*}//"* || $file == /usr/lib/* || $file == /lib/* || ! -e $file || -w $file ]] ||
-    unwritable+=$file//
-done
-echo "unwritable=$unwritable"
-kept_log= ran_logs= first=
-for kept in "$data"/$aside_prefix*/wal{,-ran-*}/*.wal.*[0-9]; do
-  [ -f "$kept" ] || continue
-  segment=$wal/${kept##*/}; segment=${segment%.*}; recovery=${kept#"$data"/$aside_prefix}
-  now=$(stat -c '%i %y' "$segment" 2>/dev/null) was=$(cat "${kept%/*}/committed" 2>/dev/null)
-  # A different file with the same content: the segment was restored onto a separate WAL disk, and the copy remains.
-  if [[ -n $now && ${kept##*/wal} == /* ]] && { [[ $'\n'$was$'\n' == *$'\n'"$now"$'\n'* ]] || {
-    [ "${now%% *}" != "${was%% *}" ] && ! [ "$kept" -ef "$segment" ] && cmp -s "$kept" "$segment"; }; }; then
-    # If two records were appended, the shorter saved segment is the one without either.
-    [ "${first:-${kept##*.}}" -lt "${kept##*.}" ] || { kept_log=$kept; first=${kept##*.}; }
-  elif ! [ "$kept" -ef "$segment" ]; then ran_logs+="${recovery%%/*} "
-  fi
-done
-echo "kept_log=$kept_log"
-echo "ran_logs=$ran_logs"
-"""
-            + requirements.MISSING
-            + (requirements.COMMAND if versions else "")
-        )
+        + assign(backup=backup_directory, backup_stem=BACKUP_STEM, aside_prefix=ASIDE_PREFIX)
+        + assign(master_config=MASTER_CONFIG, committed_note=COMMITTED, ran_suffix=RAN)
+        + shell_script("hosts/facts/machine/system.sh")
+        + shell_script("hosts/facts/machine/unwritable.sh")
+        + shell_script("hosts/facts/machine/saved_segments.sh")
     )
+    steps = [
+        "find_runtime",
+        "print_machine_identity",
+        "read_unit_user",
+        'echo "ports=$(other_ports)"',
+        f'echo "addresses=$({OWN_ADDRESSES})"',
+    ]
+    if versions:
+        steps += [LISTENERS, _VERSIONS]
+    steps += ["print_machine_directories", requirements.MISSING]
+    if versions:
+        steps.append(requirements.COMMAND)
+    return definitions + "\n".join(steps)
 
 
 @dataclass(frozen=True, slots=True)

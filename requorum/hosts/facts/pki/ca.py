@@ -12,14 +12,19 @@ from datetime import datetime
 
 from cryptography import x509
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.tls.pem import certificates_of, is_valid, public_pem
 from requorum.hosts.facts.pki import kubeadm_pki
 from requorum.hosts.facts.pki.kubeadm_pki import KubeadmPki
 from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
 
 FOLDER = "/etc/etcd/ca"
-CERTIFICATE, KEY, CONFIG = f"{FOLDER}/ca.crt", f"{FOLDER}/ca.key", f"{FOLDER}/openssl.cnf"
-DATABASE, SERIAL, ISSUED = f"{FOLDER}/index.txt", f"{FOLDER}/serial", f"{FOLDER}/certs"
+CERTIFICATE = f"{FOLDER}/ca.crt"
+KEY = f"{FOLDER}/ca.key"
+CONFIG = f"{FOLDER}/openssl.cnf"
+DATABASE = f"{FOLDER}/index.txt"
+SERIAL = f"{FOLDER}/serial"
+ISSUED = f"{FOLDER}/certs"
 NAME = "etcd_ca"
 """The section of openssl.cnf that defines the CA."""
 SECTIONS = {"server": "etcd_v3_ca_server", "peer": "etcd_v3_ca_peer"}
@@ -30,40 +35,21 @@ _EXPECTED_PATHS = {
 }  # fmt: skip
 
 _BESIDE = "beside "
-_KEYS = rf"""type -P openssl > /dev/null || echo "{_BESIDE}no-openssl"
-seen=$'\n'
-for trusted in "$etcd_peer_trusted_ca_file" "$etcd_trusted_ca_file"; do
-  [[ $trusted == /* ]] || continue
-  for key in {{"${{trusted%.*}}","${{trusted%/*}}"{{,/ca}}/ca,/etc/etcd{{,/ca,/pki,/ssl}}/ca}}{{.key,-key.pem,.key.pem}}; do
-    [[ -s $key && $seen != *$'\n'"$key"$'\n'* ]] || continue
-    seen+=$key$'\n'
-    echo "{_BESIDE}key $(openssl pkey -in "$key" -passin pass: -pubout 2>/dev/null | base64 -w0) $key"
-  done
-done
-"""
-"""Shell: prints the public part of each key beside a CA's certificate, where kubeadm, Kubespray and cfssl leave it."""
+"""Begins each line about the keys that lie beside a trusted CA's certificate."""
+_LINE_KINDS = ("folder", "key", "certificate", "missing", "section", "setting")
+"""The first words of the lines about FOLDER."""
 
-
-COMMAND = rf"""#: the CA
-{WITHOUT_KEYS}
-{kubeadm_pki.COMMAND}
-{_KEYS}
-[ -d {FOLDER} ] || exit 0
-echo folder
-[ ! -s {KEY} ] || echo "key $(openssl pkey -in {KEY} -pubout 2>/dev/null | base64 -w0)"
-[ ! -s {CERTIFICATE} ] || echo "certificate $(without_keys {CERTIFICATE} | base64 -w0)"
-for file in {CONFIG} {DATABASE} {SERIAL} {ISSUED}; do
-  [ -e $file ] || {{ [ -e $file.old ] && [ -s $file.new ]; }} || echo "missing $file"  # openssl was interrupted while renaming it
-done
-[ ! -f {CONFIG} ] || awk '
-  {{sub(/#.*/, "")}}
-  /^[ \t]*\[/ {{gsub(/[][ \t]/, ""); section = $0; print "section " section; next}}
-  section == "{NAME}" && (at = index($0, "=")) {{
-    name = substr($0, 1, at - 1); value = substr($0, at + 1)
-    gsub(/[ \t]/, "", name); gsub(/^[ \t]+|[ \t]+$/, "", value)
-    print "setting " name " " value
-  }}' {CONFIG}
-"""
+COMMAND = "\n".join(
+    [
+        "#: the CA",
+        WITHOUT_KEYS,
+        kubeadm_pki.COMMAND,
+        shell_script("hosts/facts/pki/ca.sh"),
+        assign(ca_directory=FOLDER, ca_key=KEY, ca_certificate=CERTIFICATE, ca_config=CONFIG, ca_section=NAME),
+        call("print_ca_keys", _BESIDE),
+        call("print_installer_ca", CONFIG, DATABASE, SERIAL, ISSUED),
+    ]
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,11 +89,15 @@ class Ca:
     @property
     def own(self) -> x509.Certificate | None:
         """The certificate that belongs to the key; None if there is none."""
-        found = certificates_of(self.certificate)
-        return next((one for one in found if public_pem(one).split() == self.public.split()), None)
+        # The file may be a bundle of several CAs. White space does not count, because two programs have written the PEM.
+        for certificate in certificates_of(self.certificate):
+            if public_pem(certificate).split() == self.public.split():
+                return certificate
+        return None
 
     def faults(self, now: datetime) -> tuple[str, ...]:
         """Return why this CA cannot sign the way the installer does, one sentence per fault."""
+        # Without a usable key and its certificate, nothing can be signed, and other faults would only distract.
         if not self.has_key:
             return (f"{KEY} does not exist.",)
         if self.locked:
@@ -115,22 +105,32 @@ class Ca:
         own = self.own
         if own is None:
             return (f"{KEY} is not the key of {CERTIFICATE}.",)
-        found = [f"{path} does not exist." for path in self.missing]
+
+        faults = [f"{path} does not exist." for path in self.missing]
+        # Members reject a certificate whose CA is not valid. The time is shown because the clock may be at fault.
         if not is_valid(own, now):
-            found.append(
+            faults.append(
                 f"The CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}. "
                 f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
             )
+        return (*faults, *self._config_faults())
+
+    def _config_faults(self) -> list[str]:
+        """Return how openssl.cnf differs from the installer's in ways that matter for signing."""
         required = (NAME, *SECTIONS.values())
-        found += [f"{CONFIG} has no section [{name}]." for name in required if name not in self.sections]
+        faults = [f"{CONFIG} has no section [{name}]." for name in required if name not in self.sections]
+        if NAME not in self.sections:
+            return faults  # Each of its settings would only repeat that fault.
+
         settings = dict(self.settings)
-        for key, path in _EXPECTED_PATHS.items():
-            value = settings.get(key, "").replace("$dir", settings.get("dir", ""))
-            if NAME in self.sections and value != path:
-                found.append(f"{CONFIG} sets {key} to {settings.get(key, 'nothing')} instead of {path}.")
-        if NAME in self.sections and settings.get("copy_extensions") != "copy":
-            found.append(f"{CONFIG} lacks copy_extensions = copy, so certificates would have no SAN.")
-        return tuple(found)
+        # With other paths, openssl would use and change files other than those that were checked.
+        for key, expected_path in _EXPECTED_PATHS.items():
+            path = settings.get(key, "").replace("$dir", settings.get("dir", ""))
+            if path != expected_path:
+                faults.append(f"{CONFIG} sets {key} to {settings.get(key, 'nothing')} instead of {expected_path}.")
+        if settings.get("copy_extensions") != "copy":
+            faults.append(f"{CONFIG} lacks copy_extensions = copy, so certificates would have no SAN.")
+        return faults
 
 
 NO_CA = Ca()
@@ -138,19 +138,29 @@ NO_CA = Ca()
 
 def parse(output: str) -> Ca:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
-    lines: dict[str, list[str]] = {
-        name: [] for name in ("folder", "key", "certificate", "missing", "section", "setting")
-    }
-    of_kubeadm = [line for line in output.splitlines() if line.startswith(kubeadm_pki.PREFIX)]
-    of_keys = [line for line in output.splitlines() if line.startswith(_BESIDE)]
-    keys, has_openssl = _parse_keys(of_keys)
-    for line in (line for line in output.splitlines() if line not in (*of_kubeadm, *of_keys)):
-        name, _, rest = line.partition(" ")
-        if name not in lines:
-            raise ValueError(f"expected a line about the CA ({', '.join(lines)}), found {line[:200]!r}")
-        lines[name].append(rest)
+    of_kubeadm = []
+    of_keys = []
+    of_folder = []
+    has_openssl = True
+    for line in output.splitlines():
+        if line.startswith(kubeadm_pki.PREFIX):
+            of_kubeadm.append(line)
+        elif line == f"{_BESIDE}no-openssl":
+            has_openssl = False
+        elif line.startswith(_BESIDE):
+            of_keys.append(line)
+        else:
+            of_folder.append(line)
+
+    keys = tuple(map(_parse_key, of_keys))
+    lines = _group_by_kind(of_folder)
+    settings = []
+    for setting in lines["setting"]:
+        name, _, value = setting.partition(" ")
+        settings.append((name, value))
     try:
-        certificate, public = (base64.b64decode("".join(lines[key]), validate=True) for key in ("certificate", "key"))
+        certificate = base64.b64decode("".join(lines["certificate"]), validate=True)
+        public = base64.b64decode("".join(lines["key"]), validate=True)
     except ValueError as error:
         raise ValueError(f"expected ca.crt and the public part of ca.key in base64: {error}") from None
     return Ca(
@@ -159,7 +169,8 @@ def parse(output: str) -> Ca:
         public=public,
         missing=tuple(lines["missing"]),
         sections=frozenset(lines["section"]),
-        settings=tuple((name, value) for name, _, value in (one.partition(" ") for one in lines["setting"])),
+        settings=tuple(settings),
+        # The line is there whenever the file is, but it is empty if openssl could not read the key.
         locked=bool(lines["key"]) and not public,
         kubeadm=kubeadm_pki.parse(of_kubeadm),
         keys=keys,
@@ -167,18 +178,24 @@ def parse(output: str) -> Ca:
     )
 
 
-def _parse_keys(lines: Sequence[str]) -> tuple[tuple[CaKey, ...], bool]:
-    """Return the keys in the output of `_KEYS`, and whether the host has openssl. Raises ValueError for a malformed line."""
-    keys, has_openssl = [], True
+def _group_by_kind(lines: Sequence[str]) -> dict[str, list[str]]:
+    """Return the rest of each line, by its first word. Raises ValueError for an unknown word."""
+    by_kind: dict[str, list[str]] = {kind: [] for kind in _LINE_KINDS}
     for line in lines:
-        match line.removeprefix(_BESIDE).split(" ", 2):
-            case ["no-openssl"]:
-                has_openssl = False
-            case ["key", public, path]:
-                keys.append(CaKey(path, base64.b64decode(public, validate=True)))
-            case _:
-                raise ValueError(f"expected a line about a CA's key, found {line[:200]!r}")
-    return tuple(keys), has_openssl
+        kind, _, rest = line.partition(" ")
+        if kind not in by_kind:
+            raise ValueError(f"expected a line about the CA ({', '.join(_LINE_KINDS)}), found {line[:200]!r}")
+        by_kind[kind].append(rest)
+    return by_kind
+
+
+def _parse_key(line: str) -> CaKey:
+    """Parse a line of `print_ca_keys`. Raises ValueError if it is malformed."""
+    match line.removeprefix(_BESIDE).split(" ", 2):
+        case ["key", public, path]:
+            return CaKey(path, base64.b64decode(public, validate=True))
+        case _:
+            raise ValueError(f"expected a line about a CA's key, found {line[:200]!r}")
 
 
 def recorded(output: str) -> str:

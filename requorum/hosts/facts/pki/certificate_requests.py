@@ -29,6 +29,7 @@ done
 @dataclass(frozen=True, slots=True)
 class CertificateRequests:
     there: bool = False
+    """FOLDER exists."""
     requests: tuple[tuple[str, str], ...] = ()
     """The kind and PEM text of each signing request whose key also exists."""
     placed: bool = False
@@ -43,18 +44,20 @@ NO_REQUESTS = CertificateRequests()
 
 def parse(output: str) -> CertificateRequests:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
-    there, placed, requests = False, False, list[tuple[str, str]]()
+    there = False
+    placed = False
+    requests = []
     for line in output.splitlines():
-        fields = line.split(" ")
         try:
-            if fields == ["folder"]:
-                there = True
-            elif fields == ["placed"]:
-                placed = True
-            elif len(fields) == 3 and fields[0] == "request" and fields[1] in KINDS:
-                requests.append((fields[1], base64.b64decode(fields[2], validate=True).decode("ascii")))
-            else:
-                raise ValueError("unknown line")
+            match line.split(" "):
+                case ["folder"]:
+                    there = True
+                case ["placed"]:
+                    placed = True
+                case ["request", kind, encoded] if kind in KINDS:
+                    requests.append((kind, base64.b64decode(encoded, validate=True).decode("ascii")))
+                case _:
+                    raise ValueError("unknown line")
         except ValueError as error:
             raise ValueError(
                 f"expected a line about {FOLDER} (folder, request, placed), found {line[:200]!r} ({error})"

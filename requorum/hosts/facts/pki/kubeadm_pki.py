@@ -7,18 +7,18 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.runtime import FIND
 
-HEALTHCHECK, API_SERVER = "healthcheck-client", "apiserver-etcd-client"
+HEALTHCHECK = "healthcheck-client"
+API_SERVER = "apiserver-etcd-client"
 CLIENTS = {HEALTHCHECK: "kube-etcd-healthcheck-client", API_SERVER: "kube-apiserver-etcd-client"}
 """The common name of each client certificate, by the name of its files."""
 
 _OTHER = "other"
-_CERTIFICATES = "{apiserver,apiserver-kubelet-client,front-proxy-client}.crt"
-_KUBECONFIGS = "/etc/kubernetes/{admin,super-admin,controller-manager,scheduler}.conf"
-"""With `_CERTIFICATES`, what `kubeadm certs renew all` renews besides etcd's certificates."""
+"""Marks a line about a certificate that kubeadm renews, but that has nothing to do with etcd."""
 
 PREFIX = "kubeadm "
 """Every line of COMMAND's output begins with this."""
@@ -26,26 +26,11 @@ PREFIX = "kubeadm "
 COMMAND = (
     FIND
     + WITHOUT_KEYS
-    + rf"""find_runtime
-if implies_control_plane && [[ $etcd_peer_trusted_ca_file == /*/* ]]; then
-  pki=${{etcd_peer_trusted_ca_file%/*}} clients=("${{etcd_peer_trusted_ca_file%/*}}/{HEALTHCHECK}")
-  echo "{PREFIX}directory $pki"
-  for manifest in {KUBEADM.directory} {KUBEADM.parked_directory}; do
-    [ ! -f $manifest/kube-apiserver.yaml ] || clients[1]=${{pki%/*}}/{API_SERVER}
-  done
-  for client in "${{clients[@]}}"; do
-    echo "{PREFIX}${{client##*/}} $([ ! -s "$client.key" ] || without_keys "$client.crt" | base64 -w0)"
-  done
-  for path in "${{pki%/*}}"/{_CERTIFICATES}; do
-    [ ! -s "$path" ] || echo "{PREFIX}{_OTHER} $(without_keys "$path" | base64 -w0) $path"
-  done
-  for path in {_KUBECONFIGS}; do
-    [ ! -s "$path" ] || sed -nE 's,^[ -]*client-certificate-data: *"?([A-Za-z0-9+/=]+).*,\1,p' "$path" | while read -r data; do
-      echo "{PREFIX}{_OTHER} $(base64 -d <<< "$data" 2>/dev/null | without_keys - | base64 -w0) $path"
-    done
-  done
-fi
-"""
+    + shell_script("hosts/facts/pki/kubeadm_pki.sh")
+    + assign(pki_line_prefix=PREFIX, pki_other_kind=_OTHER)
+    + assign(healthcheck_client=HEALTHCHECK, api_server_client=API_SERVER)
+    + call("print_kubeadm_pki", KUBEADM.directory, KUBEADM.parked_directory)
+    + "\n"
 )
 
 
@@ -61,12 +46,15 @@ class KubeadmPki:
 
     def stem(self, kind: str) -> str:
         """Return the path of a client's certificate and key, without `.crt` or `.key`."""
-        return posixpath.join(posixpath.dirname(self.directory) if kind == API_SERVER else self.directory, kind)
+        if kind == API_SERVER:
+            # kubeadm keeps it with the API server's other files, one level above etcd's.
+            return posixpath.join(posixpath.dirname(self.directory), kind)
+        return posixpath.join(self.directory, kind)
 
 
 def parse(lines: Sequence[str]) -> KubeadmPki | None:
     """Parse the lines that COMMAND has printed; None if there are none. Raises ValueError for a malformed line."""
-    found = {}
+    values = {}
     others = []
     for line in lines:
         name, _, rest = line.removeprefix(PREFIX).partition(" ")
@@ -74,11 +62,15 @@ def parse(lines: Sequence[str]) -> KubeadmPki | None:
             encoded, _, path = rest.partition(" ")
             others.append((path, base64.b64decode(encoded, validate=True)))
         else:
-            found[name] = rest
-    if not found:
-        return None
-    if "directory" not in found or found.keys() - {"directory", *CLIENTS}:
-        raise ValueError(f"expected lines about kubeadm's certificates, found {', '.join(found)[:200]}")
+            values[name] = rest
+    if not values:
+        return None  # kubeadm has not set up this host.
+    unknown_names = values.keys() - {"directory", *CLIENTS}
+    if unknown_names or "directory" not in values:
+        raise ValueError(f"expected lines about kubeadm's certificates, found {', '.join(values)[:200]}")
 
-    clients = tuple((kind, base64.b64decode(found[kind], validate=True)) for kind in CLIENTS if kind in found)
-    return KubeadmPki(found["directory"], clients, tuple(others))
+    clients = []
+    for kind in CLIENTS:
+        if kind in values:  # A node without an API server has no line for that client.
+            clients.append((kind, base64.b64decode(values[kind], validate=True)))
+    return KubeadmPki(values["directory"], tuple(clients), tuple(others))

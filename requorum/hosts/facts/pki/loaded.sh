@@ -8,23 +8,27 @@
 
 declare -a inside
 
-find_process() {  # Sets `pid`, and `started` to its start time.
+# Set `pid`, and `started` to its start time.
+find_process() {
     local folder stat booted
     booted=$(sed -n 's/^btime //p' /proc/stat)
     for folder in /proc/[0-9]*; do
         is_own_etcd "$folder" || continue
+        # An etcd without a database, such as a proxy, is not the member.
         [ -z "$(find "$folder/fd" -lname '*/snap/db' -print -quit)" ] && continue
         read -r stat < "$folder/stat" || continue
         read -ra stat <<< "${stat##*) }"
         # shellcheck disable=SC2034  # `load_ask` reads it.
         pid=${folder#/proc/}
+        # stat[19] is its start, in 1/100 s since the boot.
         started=$((booted + stat[19] / 100))
         return 0
     done
     return 1
 }
 
-has_changed() {  # Succeeds if one of these files, or a link to it, has changed since etcd started.
+# Succeed if one of these files, or a link to it, has changed since etcd started.
+has_changed() {
     local changed
     for changed in $(stat -c %Z -- "$@"; stat -L -c %Z -- "$@"); do
         [ "$changed" -lt "$started" ] || return 0
@@ -32,10 +36,15 @@ has_changed() {  # Succeeds if one of these files, or a link to it, has changed 
     return 1
 }
 
-try_port() {  # KIND URL CA CERTIFICATE KEY
-    [[ $2 == https:* ]] && is_signed "$3" "$4" || return
-    case $(limit=2 ask "${@:2}") in
-        'REJECTED TLS: '*certificate* | 'REJECTED TLS: '*'unknown ca'* | 'REJECTED TLS: '*mismatch*) echo "rejected=$1" ;;
+try_port() {
+    local port_kind=$1 url=$2 ca=$3 cert=$4 key=$5
+    [[ $url == https:* ]] || return
+    # Files that do not fit each other would be rejected even if etcd had loaded them.
+    is_signed "$ca" "$cert" || return
+    case $(limit=2 ask "$url" "$ca" "$cert" "$key") in
+        'REJECTED TLS: '*certificate* | 'REJECTED TLS: '*'unknown ca'* | 'REJECTED TLS: '*mismatch*)
+            echo "rejected=$port_kind"
+            ;;
     esac
 }
 
@@ -50,9 +59,10 @@ try_client_port() {
     local url ca cert key
     has_changed "${etcd_trusted_ca_file:-}" "${etcd_cert_file:-}" "${etcd_key_file:-}" || return
     load_ask
-    # shellcheck disable=SC2034  # `ask` reads it.
+    # shellcheck disable=SC2034  # This makes `ask` connect from the host's network, as `ctl` does.
     [ -n "${etcd_inner_data_dir:-}" ] || inside=()
     own_access
+    # If this CA has not signed the server's certificate, the rejection would be our own.
     is_signed "$ca" "${etcd_cert_file:-}" && try_port server "$url" "$ca" "$cert" "$key"
 }
 

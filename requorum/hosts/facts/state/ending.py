@@ -15,6 +15,7 @@ from datetime import datetime
 from itertools import takewhile
 
 from requorum.common.parsing.etcd_log import readable_log
+from requorum.common.shell import assign, shell_script
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.facts.preamble import TLS_FILES, variable_of
 from requorum.hosts.launchers.facts.runtime import LOG
@@ -27,63 +28,17 @@ NO_FILES = "too many open files|file descriptor limit"
 _LOADED = r"serving peer traffic|starting server\.\.\.|ready to serve client requests|is starting a new election"
 _RELOADED = "/run/systemd/generator"
 """systemd creates this directory again at each reload and each boot."""
-_PROPERTIES = (
-    "ExecMainCode,ExecMainStatus,ExecMainExitTimestamp,Result,NeedDaemonReload,User,"
-    "MemoryLimit,TimeoutStartUSec,LimitNOFILE,FragmentPath,DropInPaths,EnvironmentFiles,ExecStart,ExecStartPre"
-)
 
-COMMAND = rf"""#: read how etcd last ended
-{LOG}{IS_RUNNING}
-! etcd_lives {RECENT_SECONDS} || exit 0
-find_runtime
-state() {{  # reduces the JSON description of a container to one line without its settings
-  grep -oiE '"(StartedAt|FinishedAt|ExitCode|OOMKilled|Reason|Memory)": *"?[^",}}]*' | tr -d '" ' | xargs -r echo state
-}}
-container_id() {{
-  if [ -z "$etcd_launcher" ]; then service_ids | head -n 1
-  elif [ "$etcd_engine" = docker ]; then echo "$etcd_container"
-  fi
-}}
-journal() {{ timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all "$@"; }}
-export TZ=UTC LC_ALL=C
-shown= log=
-if has_own_unit; then
-  # systemd 219 lacks the last two properties.
-  shown=$(systemctl show "$unit" -p {_PROPERTIES},MemoryMax,LimitNOFILESoft) ||
-    shown=$(systemctl show "$unit" -p {_PROPERTIES})
-  grep -E '^(ExecMain|Result|Need|User|Memory|Timeout|Limit)' <<< "$shown"
-  # An edit and a start are often in the same second. systemd 219 prints fractions only in a format without the year.
-  log=$(journal -o short-iso-precise) || log=$(journal -o short-precise --since=-300days | awk -v now="$(date +%Y%m)" '
-    $3 ~ /^[0-9:.]+$/ {{month = (index("JanFebMarAprMayJunJulAugSepOctNovDec", $1) + 2) / 3
-      printf "%d-%02d-%sT%sZ%s\n", int(now / 100) - (month > now % 100), month, $2, $3, substr($0, 23)}}')
-  [ -z "$etcd_container" ] || {{ if [[ $shown == *podman* ]]; then timeout -k 1 5 podman container inspect "$etcd_container"
-    else docker_is_up && ask_docker container inspect "$etcd_container"; fi | state | grep -oi 'Memory:.*\|OOMKilled:true'; }}
-elif is_run_by_kubelet; then
-  for id in $(ls -t /var/log/containers/*etcd-*_kube-system_etcd-*.log | head -n 3); do
-    id=${{id##*-}}; id=${{id%.log}}
-    {{ cat /var/lib/containerd/io.containerd.grpc.v1.cri/containers/"$id"/status || timeout -k 1 3 crictl inspect "$id" ||
-      {{ docker_is_up && ask_docker container inspect "$id"; }}; }} | state
-  done
-elif docker_is_up && id=$(container_id) && [ -n "$id" ]; then
-  ask_docker container inspect "$id" | state
-  ask_docker events --since 1 --until "$(date +%s.%N)" -f container="$id" -f event=start -f event=die -f event=oom -f event=kill |
-    sed -E 's/^([^ ]+) container ([a-z]+) (.*[( ](exitCode=[0-9]+))?.*/\1 - engine: \2 \4/'
-fi 2>/dev/null
-{{ printf '%s\nUsage\n' "${{log:-$(timed_log 3000)}}" |  # the last word makes grep print the end of the log
-    grep -aE -B 3 ' systemd\[1\]: |{FATAL}|{_LOADED}|{NO_FILES}|(^| )[Uu]sage(:|$| of)' | tail -n 800 | cut -c 1-800
-  timeout -k 1 3 journalctl -k -n 3000 --no-pager -o short-iso | grep -E "Killed process [0-9]+ \(${{etcd_comm:-etcd}}\)"
-  mapfile -t files < <(grep -oE '/[^ ;"]+' <<< "$shown"; type -P etcd; printf '%s\n' "$etcd_config_files" "$etcd_path" \
-    "$etcd_definition_files" {" ".join(f'"${variable_of(name)}"' for name in TLS_FILES)} $pod_manifest /etc/group {_RELOADED})
-  for at in "${{files[@]}}"; do
-    [[ ! -f $at && $at != {_RELOADED} ]] || {{ stat -c 'file %.6Z %n' "$at"; stat -Lc 'file %.6Z %n' "$at"; }}
-  done
-  for at in "${{files[@]}}" "$etcd_data_dir"/member/snap/db "$etcd_wal_dir"/*.wal; do
-    while [[ $at == /?* ]]; do printf '%s\0' "$at"; at=${{at%/*}}; done
-  done | sort -zu | timeout 3 xargs -0 stat -Lc 'path %.6Z %U:%G %a %n'
-}} 2>/dev/null
-! etcd_lives || echo lives=yes
-echo "now=$(date +%s)"
-"""
+COMMAND = (
+    "#: read how etcd last ended\n"
+    + LOG
+    + IS_RUNNING
+    + shell_script("hosts/facts/state/ending.sh")
+    + assign(recent_seconds=RECENT_SECONDS, reload_sign=_RELOADED)
+    + assign(telling_lines=f"{FATAL}|{_LOADED}|{NO_FILES}")
+    + assign(tls_variables=" ".join(map(variable_of, TLS_FILES)))
+    + "print_ending\n"
+)
 """Its output is not recorded, because etcd may log keys."""
 
 _TIME = r"(\d{4}-\d\d-\d\d)[T ]([\d:]{8})(\.\d+)? ?(Z|UTC|[+-][\d:]{4,5})"

@@ -10,6 +10,7 @@ import re
 from dataclasses import dataclass
 
 from requorum.common import bundle
+from requorum.common.shell import assign, shell_script
 from requorum.etcd.api.responses import MemberList
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
@@ -19,59 +20,14 @@ from requorum.hosts.facts.shell import CTL
 from requorum.hosts.launchers.facts.runtime import FIND
 from requorum.hosts.launchers.facts.service import Unit
 
-CTL2 = r"""
-ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the credentials of `ctl`
-  local url ca cert key etcdctl words
-  own_access
-  words=(--no-sync --endpoints="$url" --timeout 30s --total-timeout 60s)  # the defaults, 2 s and 5 s, are too short under load
-  [ -n "$ca" ] && words+=(--ca-file="$ca")
-  [ -n "$cert" ] && words+=(--cert-file="$cert" --key-file="$key")
-  etcdctl=$(tool etcdctl) || { echo "no etcdctl was found" >&2; return 127; }
-  ETCDCTL_API=2 ETCDCTL_USERNAME=$etcd_login with_names "$etcdctl" "${words[@]}" "$@"
-}
-ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
-  etcd_login=$etcd_login timeout "$1" \
-    bash -c "$(declare -f addresses_for dial find_container_pid in_client_network with_names \
-      own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
-}
-"""
+CTL2 = shell_script("hosts/facts/state/ctl2.sh")
 """Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""
 
-COMMAND = (
-    "#: v2 API status\n"
-    + CTL
-    + CTL2
-    + FIND
-    + IS_RUNNING
-    + r"""
-etcdctl=$(tool etcdctl) || exit 0  # an image's etcdctl is available only while etcd is running
-words=$(ETCDCTL_API=2 "$etcdctl" --help 2>&1) || [ -e "$etcdctl" ] || exit 0  # its container may have just exited
-echo there=yes
-for word in backup cluster-health; do grep -q "^\s*$word\s" <<< "$words" && echo "knows=$word"; done
-# A member serves no client until it has had a leader, so every query would time out.
-find_runtime
-if ! has_own_unit; then
-  etcd_lives || exit 0
-else
-  [ "$(systemctl show "$unit" -p ActiveState)" = ActiveState=active ] || exit 0
-fi
-echo asked=yes
-if grep -q '^\s*cluster-health\s' <<< "$words"; then
-  # A read works without a leader; the member list does not.
-  if said=$(ctl2 --timeout 1s --total-timeout 2s ls / 2>&1); then
-    echo served=yes
-    [ -z "$said" ] || echo keys=yes
-    [ -z "$with_health" ] || (ctl2_within 2 --timeout 1s cluster-health 2>&1 | sed 's/^/health=/') &
-    said=$(ctl2 --timeout 1s --total-timeout 2s member list 2>/dev/null) && sed 's/^/member=/' <<< "$said"
-  else
-    echo "error=$(tail -n 1 <<< "$said")"
-  fi
-fi
-wait
-true
-"""
-)
-WITH_HEALTH_COMMAND = COMMAND.replace("\n", "\nwith_health=yes\n", 1)
+_HEADING = "#: v2 API status\n"
+_READ = CTL + CTL2 + FIND + IS_RUNNING + shell_script("hosts/facts/state/v2_api.sh") + "print_v2_api\n"
+
+COMMAND = _HEADING + _READ
+WITH_HEALTH_COMMAND = _HEADING + assign(with_health=True) + _READ
 """Also runs `cluster-health`, which waits a second for each host that is down."""
 
 DENIED = "Insufficient credentials"

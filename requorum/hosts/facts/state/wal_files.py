@@ -8,8 +8,10 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable
+from itertools import chain
 from typing import NamedTuple
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.remote.transfer import SEND
 
 NAME = re.compile(r"[0-9a-f-]+[.]wal")
@@ -31,7 +33,7 @@ sha256_of() {  # LENGTH FILE: print the SHA-256 of the first bytes. openssl is s
 
 
 class Known(NamedTuple):
-    """What the control node has of a segment."""
+    """What the control node has of a segment. wal_files.sh gets the fields in this order."""
 
     name: str
     stamp: str
@@ -57,32 +59,16 @@ class Header(NamedTuple):
 
 def command(wal_dir: str, newest: int, known: Iterable[Known] = ()) -> str:
     """Return the command that sends the newest segments through `send`, each after a line that `parse_line` reads."""
-    cases = "".join(f"    {one.name}) set -- {one.stamp} {one.used} {one.length} {one.sha256};;\n" for one in known)
-    return f"""set -o pipefail
-{SEND}{SHA256}
-cd {shlex.quote(wal_dir)} || exit 1
-now=$(date +%s)
-for segment in $(ls | grep '^[0-9a-f-]*[.]wal$' | sort | tail -n {newest}); do
-  found=$(stat -L -c '%s %Z %d:%i:%s:%y:%z' "$segment") && read -r size changed stamp <<< "$found" || exit 1
-  stamp=${{stamp// /_}}
-  [ $((now - changed)) -ge {SETTLED_SECONDS} ] || stamp={NO_STAMP}
-  case $segment in
-{cases}    *) set -- {NO_STAMP} 0 0;;
-  esac
-  if [ "$stamp" != {NO_STAMP} ] && [ "$stamp" = "$1" ]; then echo "$segment $size $2 $2 $stamp"; continue; fi
-  same=0
-  [ "$3" = 0 ] || [ "$(sha256_of "$3" "$segment")" != "$4" ] || same=$3
-  used=$same step={FIRST}
-  while [ "$used" -lt "$size" ]; do
-    # 0: only zeros remain; 1: other bytes remain; 2: a read error, which must not count as zeros.
-    cmp -s -n $((size - used)) -i "$used:0" "$segment" /dev/zero && break
-    [ $? -eq 1 ] || exit 1
-    used=$((used + step)) step=$((step < {LONGEST} ? step * 2 : step))
-  done
-  [ "$used" -lt "$size" ] || used=$size
-  echo "$segment $size $same $used $stamp" &&
-    dd if="$segment" skip="$same" count=$((used - same)) iflag=skip_bytes,count_bytes bs=1M status=none || exit 1
-done | send"""
+    known_fields = chain.from_iterable(known)
+    return (
+        "set -o pipefail\n"
+        + SEND
+        + SHA256
+        + shell_script("hosts/facts/state/wal_files.sh")
+        + assign(settled_seconds=SETTLED_SECONDS, no_stamp=NO_STAMP, first_step=FIRST, longest_step=LONGEST)
+        + f"{call('cd', wal_dir)} || exit 1\n"
+        + f"{call('print_wal_segments', newest, *map(str, known_fields))} | send"
+    )
 
 
 def list_command(wal_dir: str, others: Iterable[str]) -> str:

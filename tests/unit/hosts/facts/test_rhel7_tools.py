@@ -50,8 +50,8 @@ def test_master_listener_is_found_in_both_ss_formats(tmp_path: Path, output: str
         f"for word; do [[ $word != -*H* ]] || exit 255; done; printf '%s\\n' 'State Recv-Q Send-Q' '{output}'",
     )
     act = RestartMaster("m0", "api", "https://m0.example.com:8443", 8443, "master-restart api").act()
-    listening = next(line for line in act.splitlines() if line.startswith("listening() "))
-    script = f"{listening}\nlistening"
+    definitions = act.rpartition("\nrestart_master ")[0]
+    script = f"{definitions}\nprint_master_listener"
     path = {"PATH": f"{tools}:/usr/bin:/bin"}
     found = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True, env=path).stdout
     assert found.count("4711") == 1 == found.count("\n")

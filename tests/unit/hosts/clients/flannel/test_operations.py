@@ -226,15 +226,14 @@ def test_masked_flanneld_is_not_in_use_on_systemd_219(load: str, is_used: bool) 
 
 
 def test_docker_waiting_for_flanneld_is_detected(tmp_path: Path) -> None:
-    [report] = [line for line in flannel_facts.COMMAND.splitlines() if "docker=waits" in line]
-    [query] = [line for line in flannel_facts.COMMAND.splitlines() if line.startswith("docker=$(")]
+    script = f"{flannel_facts._FUNCTIONS}print_whether_docker_waits"
     for state, requires, waits in (
         ("inactive", "sysinit.target flanneld.service", True),
         ("active", "flanneld.service", False),
         ("inactive", "", False),
     ):
         tools = stand_in(tmp_path, "systemctl", f"printf 'Requires={requires}\\nActiveState={state}\\n'")
-        assert LocalShell(tools).run(f"{query}\n{report}", seconds=10).stdout == ("docker=waits\n" if waits else "")
+        assert LocalShell(tools).run(script, seconds=10).stdout == ("docker=waits\n" if waits else "")
     found = flannel_facts.parse(printed(text(0), notes="docker=waits\n"))
     assert found is not None
     assert found.holds_docker

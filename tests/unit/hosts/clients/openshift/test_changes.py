@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from lab import pods
-from requorum.hosts.clients.openshift import api as master_api
 from requorum.hosts.clients.openshift import facts as openshift_facts
 from requorum.hosts.clients.openshift.changes import RestartMaster
 from requorum.hosts.clients.openshift.fixture import MISSED, RENEW_SDN
@@ -30,7 +29,7 @@ class SandboxShell(LocalShell):
     folder: Path = Path()
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> Said:
-        event_wait = f"read -r -t {master_api.EVENT_SECONDS} "
+        event_wait = 'read -r -t "$probe_event_seconds" '
         script = script.replace("/var/lib/requorum", str(self.folder)).replace(event_wait, "read -r -t 1 ")
         return super().run(script, seconds=seconds, change=change)
 

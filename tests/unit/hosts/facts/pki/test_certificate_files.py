@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from requorum.common.shell import shell_script
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.tls.certificates import RENAME_CA_SETTINGS, Certificates
 from requorum.hosts.facts.pki import certificate_requests, certificates
@@ -45,9 +46,9 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
 
 def test_an_unreadable_key_is_named_with_its_owner_and_mode(tmp_path: Path) -> None:
     (key := tmp_path / "peer.key").touch(0o600)
-    loop = certificates.COMMAND.partition("\nuser=")[2]
+    functions = shell_script("hosts/facts/pki/certificates.sh")
     fakes = "show_unit() { echo User=etcd; }; runuser() { :; }"
-    script = f"{fakes}\nvariables=ETCD_PEER_KEY_FILE etcd_peer_key_file={key}\nuser={loop}"
+    script = f"{fakes}\netcd_peer_key_file={key}\n{functions}print_tls_files ETCD_PEER_KEY_FILE"
     problem = certificates.parse(LocalShell().run(script, seconds=30).stdout).problems(HTTPS, NOW)[0]
     owner = f"owner {key.owner()}:{key.group()}"
     assert problem.summary.endswith(f"It has {owner}, mode 600.")
@@ -60,9 +61,10 @@ def test_a_closed_directory_is_one_problem() -> None:
         pki.mkdir()
         (pki / "a.crt").touch()
         (pki / "a.key").touch()
-        settings = f"variables='ETCD_CERT_FILE ETCD_KEY_FILE' etcd_cert_file={pki}/a.crt etcd_key_file={pki}/a.key"
-        loop = certificates.COMMAND.partition("\nuser=")[2]
-        output = LocalShell().run(f"show_unit() {{ echo User=nobody; }}\n{settings}\nuser={loop}", seconds=30).stdout
+        settings = f"etcd_cert_file={pki}/a.crt etcd_key_file={pki}/a.key"
+        functions = shell_script("hosts/facts/pki/certificates.sh")
+        script = f"{settings}\n{functions}print_tls_files ETCD_CERT_FILE ETCD_KEY_FILE"
+        output = LocalShell().run(f"show_unit() {{ echo User=nobody; }}\n{script}", seconds=30).stdout
     [problem] = certificates.parse(output).problems(conf(0), NOW)
     expected = f"etcd's user cannot enter {closed} (owner root:root, mode 700), so it cannot read pki/a.crt, pki/a.key."
     assert problem.summary == expected

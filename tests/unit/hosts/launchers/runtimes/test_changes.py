@@ -281,7 +281,8 @@ def test_interrupted_snapshot_is_removed_from_the_data_disk(host: Rooted) -> Non
     data.mkdir()
     stand_in(host.root / "bin", "oc", f"echo half > {data}/requorum-snapshot.db.part")
     saved = SaveSnapshotByOc(HOST, str(host.root / "backup"), "https://etcd-0:8443", str(data))
-    assert host.run(saved.script().replace("  [ -s ", "  kill -9 $$ $BASHPID; [ -s ", 1), seconds=20).exit != 0
+    check = 'if [ -s "$oc_snapshot" ]'
+    assert host.run(saved.script().replace(check, f"kill -9 $$ $BASHPID; {check}", 1), seconds=20).exit != 0
     assert [path.name for path in data.iterdir()] == ["requorum-snapshot.db.part"]
     found = facts(0, unit=pod_unit(), conf=conf(0, ETCD_DATA_DIR=str(data)))
     master = Master(config.parse("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n"))
