@@ -34,7 +34,7 @@ place_tools() {
     type -P etcdctl > /dev/null && [ "$(etcd_version "$(type -P etcd)")" = "$version" ]
 }
 
-ask_engine() {
+try_engine_request() {
     # A request would start a stopped Docker through its socket, and a trial must change nothing.
     if [ "$engine" = docker ] && is_dormant; then
         echo "docker.service is stopped"
@@ -71,7 +71,7 @@ if [ -n "$engine" ]; then
     find_runtime
     # The survey has already asked Compose's engine, and the kubelet.
     if has_own_unit; then
-        try engine ask_engine
+        try engine try_engine_request
     fi
 fi
 try backup create_workspace && try sandbox start_sandbox "$workspace/sandbox"

@@ -20,8 +20,8 @@ cd {folder}; mkdir -p data/member/snap data/member/wal
 for file in snap/db wal/{SEGMENT} wal/{NEWER}; do echo "$file" > data/member/$file; done
 exec 7< data/member/snap/db 8< data/member/wal/{SEGMENT} 9< data/member/wal/{NEWER}
 {then}
-data={folder}/data wal={folder}/data/member/wal
-unseen /proc/$$; echo "$held"
+etcd_data_dir={folder}/data etcd_wal_dir={folder}/data/member/wal
+find_displaced_files /proc/$$; echo "$held"
 """
     done = subprocess.run(["bash", "-c", script], capture_output=True, check=True, text=True)
     return parse_open_files(done.stdout.strip())
