@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass
-from posixpath import dirname
+
+from requorum.common.shell import call, shell_script
 
 PATH = "/run/lock/requorum.lock"
 HOURS = 12
@@ -27,14 +28,8 @@ LOST = "requorum: lock-lost:"
 RUN_PREFIX = "run "
 """Follows `LOST` if another run has the lock. Without it the lock is free."""
 
-IS_RUNNING = """
-is_running() {  # succeeds if process $1 is running and has the start time $2
-  local stat
-  { read -r stat < "/proc/$1/stat"; } 2>/dev/null || return 1
-  set -- "$2" ${stat##*) }
-  [ "$2" != Z ] && [ "${21}" = "$1" ]
-}
-"""
+IS_RUNNING = shell_script("remote/is_running.sh")
+"""Defines the shell function `is_running PID START_TIME`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,15 +73,9 @@ class HostLock:
 
 FREE = HostLock("", alive=False, busy=False)
 
-COMMAND = f"""#: read the host lock
-{IS_RUNNING}
-[ -e {PATH} ] || exit 0  # reading must not create the file
-flock -s -n {PATH} true && busy=no || busy=yes
-line=$(cat {PATH}) || exit
-read -r token pid start rest <<< "$line"
-is_running "${{pid:-none}}" "$start" && alive=yes || alive=no
-echo "$busy $alive $line"
-"""
+COMMAND = (
+    "#: read the host lock\n" + IS_RUNNING + shell_script("remote/lock_state.sh") + call("print_host_lock", PATH) + "\n"
+)
 """Prints the state of the lock. It changes nothing."""
 
 
@@ -119,23 +108,9 @@ def claim_again(owner: Owner, still_active: str) -> str:
 
 
 def _claim_script(owner: Owner, condition: str) -> str:
-    quote = shlex.quote
-    return f"""{IS_RUNNING}
-[ -d {dirname(PATH)} ] || mkdir -m 0755 {dirname(PATH)}
-exec 8>>{PATH} || exit
-flock -w {WAIT_SECONDS} 8 || {{ echo {BUSY}; exit 0; }}
-line=$(cat {PATH})
-{{ {condition}; }} || {{ echo "{OTHER} no no $line"; exit 0; }}
-read -r token pid start rest <<< "$line"
-is_running "${{pid:-none}}" "$start" && kill -9 "$pid"
-read -r stat < /proc/$$/stat
-set -- ${{stat##*) }}
-printf '%s %s %s %s\\n' {quote(owner.token)} $$ "${{20}}" {quote(f"{owner.since} {owner.run} {owner.operator}")} > {PATH} ||
-  exit
-exec 8>&-
-echo {TAKEN}
-exec cat > /dev/null
-"""
+    functions = IS_RUNNING + shell_script("remote/lock_claim.sh") + f"may_claim_lock() {{\n{condition}\n}}\n"
+    description = f"{owner.since} {owner.run} {owner.operator}"
+    return functions + call("claim_host_lock", PATH, WAIT_SECONDS, owner.token, description, TAKEN, OTHER, BUSY) + "\n"
 
 
 def guard(token: str, path: str) -> str:

@@ -16,6 +16,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
+from requorum.common.shell import assign, shell_script
 from requorum.remote import lock as hostlock
 from requorum.remote import watch
 from requorum.remote.result import Output, as_text
@@ -47,31 +48,6 @@ _GUARD = (
     "exec 3<&0; LC_ALL=C %s <&3 3<&- & p=$!; exec 3<&-; wait $p; r=$?; "
     "[ $r != 124 ] || kill -s KILL -- -$p 2>/dev/null; exit $r"
 )
-
-# A frame is MARK:number:stdout:stderr:exit, with the streams in base64. Each command has its own deadline, so that one
-# that hangs does not affect the others. Frames do not interleave: a job must take the one byte in a pipe before it writes.
-_BATCH = r"""
-exec {rq_permit}<> <(:)
-printf . >&"$rq_permit"
-rq_job() {
-  local frame
-  frame=$(
-    {
-      rq_errors=$(
-        {
-          timeout -k 2 %(seconds)s bash -c "$2" </dev/null 3>&- {rq_permit}>&- | head -c %(cap)d | base64 -w0 >&3
-          exit "${PIPESTATUS[0]}"
-        } 2>&1 | head -c %(cap)d | base64 -w0
-        exit "${PIPESTATUS[0]}"
-      )
-      printf ':%%s:%%d' "$rq_errors" "$?"
-    } 3>&1
-  )
-  read -r -N 1 -u "$rq_permit"
-  printf '%%s:%%s:%%s\n' %(mark)s "$1" "$frame"
-  printf . >&"$rq_permit"
-}
-"""
 
 # Run each script in a subshell. After it, print the mark on both streams, with the exit code on stdout.
 _TOGETHER = r"""
@@ -193,7 +169,9 @@ def batch(scripts: Sequence[str], *, mark: str, seconds: float, private: str = "
         return f"rq_job {number} {shlex.quote(script)}"
 
     jobs = (f"{job(number, script)} &" for number, script in enumerate(scripts))
-    head = _BATCH % {"seconds": _seconds(seconds), "cap": STREAM_BYTES + 1, "mark": mark}
+    # One byte more than the cap shows that a stream was truncated.
+    variables = assign(rq_batch_mark=mark, rq_batch_seconds=_seconds(seconds), rq_batch_bytes=STREAM_BYTES + 1)
+    head = shell_script("remote/batch.sh") + variables
     return "\n".join((head.strip(), *jobs, "wait"))
 
 
@@ -206,16 +184,16 @@ def split_sequence(combined: Output, keys: Sequence[Key], *, mark: str) -> dict[
     """Split the output of `together` by script. A script that did not finish gets the exit code of the sequence."""
     out = combined.stdout_bytes.split(f"\n{mark}=".encode())
     err = combined.stderr.split(f"\n{mark}=\n")
-    found: dict[Key, Output] = {}
+    outputs: dict[Key, Output] = {}
     offset = 0
     for number, key in enumerate(keys):
         code, newline, _ = out[number + 1].partition(b"\n") if number + 1 < len(out) else (b"", b"", b"")
         stdout = out[number][offset:] if number < len(out) else b""
         stderr = err[number] if number < len(err) else combined.stderr
         exit_code = int(code) if newline else combined.exit or 124
-        found[key] = Output(exit_code, as_text(stdout), stderr, combined.truncated and not newline, stdout)
+        outputs[key] = Output(exit_code, as_text(stdout), stderr, combined.truncated and not newline, stdout)
         offset = len(code) + 1
-    return found
+    return outputs
 
 
 def _frame(line: bytes) -> tuple[int, Output] | None:
@@ -236,10 +214,10 @@ def frames(stdout: bytes, keys: Sequence[Key], *, mark: str, seconds: float) -> 
     exit code 124 and an explanation on stderr.
     """
     prefix = f"{mark}:".encode()
-    found = dict(
+    outputs = dict(
         frame
         for line in stdout.split(b"\n")
         if line.startswith(prefix) and (frame := _frame(line.removeprefix(prefix))) is not None
     )
     stuck = Output(124, "", f"no result in {seconds:g} s, and the command could not be killed; a disk may be hanging")
-    return {key: found.get(number, stuck) for number, key in enumerate(keys)}
+    return {key: outputs.get(number, stuck) for number, key in enumerate(keys)}

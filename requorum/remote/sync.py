@@ -9,6 +9,9 @@ from requorum.common.shell import shell_script
 SYNC_PROGRAM = """bash --norc -c 'sync "$@"' sync"""
 """Use this in place of `sync` after `xargs` or `find -exec`, which cannot call a shell function."""
 
+SET_SYNC_PROGRAM = f"sync_program=({SYNC_PROGRAM})\n"
+"""Hands `SYNC_PROGRAM` to a `.sh` file, as the array `sync_program`."""
+
 _CALL = re.compile(r"sync (?<![\w-]sync )")  # A pattern that begins with plain text is found many times faster.
 
 

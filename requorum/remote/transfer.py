@@ -9,6 +9,8 @@ import zlib
 from pathlib import Path
 from typing import BinaryIO
 
+from requorum.common.shell import assign, shell_script
+
 PROBE = 8 << 20
 """The number of bytes that are sent uncompressed, to time the link. It is several times SSH's window."""
 SLOW_MILLISECONDS = 1500
@@ -16,16 +18,12 @@ SLOW_MILLISECONDS = 1500
 
 _PLAIN, _GZIP = b"p", b"z"
 
-SEND = f"""
-send() {{  # a filter: the probe as it is; then, if there is more, one byte, a mark, and the rest
-  local began=$(date +%s%N) next
-  head -c {PROBE} && next=$(head -c 1 | base64) || return 1
-  [ -n "$next" ] || return 0
-  base64 -d <<< "$next" || return 1
-  if [ $((($(date +%s%N) - began) / 1000000)) -gt {SLOW_MILLISECONDS} ]; then printf {_GZIP.decode()} && gzip -1
-  else printf {_PLAIN.decode()} && cat; fi
-}}
-"""
+SEND = shell_script("remote/transfer.sh") + assign(
+    send_probe_bytes=PROBE,
+    send_slow_milliseconds=SLOW_MILLISECONDS,
+    send_gzip_mark=_GZIP.decode(),
+    send_plain_mark=_PLAIN.decode(),
+)
 """Defines the shell function `send`, whose output `received` decodes."""
 
 MALFORMED = (ValueError, EOFError, gzip.BadGzipFile, zlib.error)

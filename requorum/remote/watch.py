@@ -19,6 +19,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from requorum.common import progress
+from requorum.common.shell import shell_script
 
 if TYPE_CHECKING:
     from requorum.remote.channel import Sink
@@ -28,40 +29,7 @@ STALL_SECONDS = 120
 LONGEST_SECONDS = 24 * 3600
 """The limit for a script that keeps making progress."""
 
-# A helper loop waits on a pipe instead of sleeping, so that it ends as soon as the pipe closes and never delays the
-# result. It is started as an orphan, so that `wait` ignores it. A command that takes less than a second is not measured.
-WATCH = r"""
-[ -n "${rq_report-}" ] || exec {rq_report}>&2
-rq_watch() {
-  local rq_title=$1 rq_total=${2:-0} rq_measure=$3 rq_pipe rq_code=0
-  shift 3
-  exec {rq_pipe}> >(
-    exec >/dev/null 2>&1; set +eu; rq_last=0
-    {
-      while read -r -t 1; [ $? -gt 128 ]; do
-        rq_now=$(eval "$rq_measure")
-        [ "$rq_now" -gt 0 ] && [ "$rq_now" != "$rq_last" ] || continue
-        [ -z "$rq_alive" ] || echo >&"$rq_alive"
-        echo "requorum-progress $rq_now $rq_total $rq_title" >&"$rq_report"
-        rq_last=$rq_now
-      done
-      [ "$rq_last" = 0 ] || echo "requorum-progress end $rq_total $rq_title" >&"$rq_report"
-    } <&0 &
-  )
-  "$@" {rq_pipe}>&- || rq_code=$?
-  exec {rq_pipe}>&-
-  return $rq_code
-}
-rq_size() { du -scb -- "$1" "$1.part" | tail -n 1 | cut -f 1; }
-rq_read() {
-  cat /proc/[0-9]*/stat | awk -v top="$1" '
-    { pid = $1; sub(/.*\) /, ""); parent[pid] = $2 }
-    END { for (pid in parent) for (up = parent[pid]; up in parent; up = parent[up]) if (up == top) print "/proc/" pid "/io" }
-  ' | xargs -r cat | sed -n 's/^rchar: //p' | sort -n | tail -n 1
-}
-rq_watch_size() { local rq_path=$3; rq_watch "$1" "$2" 'rq_size "$rq_path"' "${@:4}"; }
-rq_watch_read() { local rq_top=$BASHPID; rq_watch "$1" "$2" 'rq_read "$rq_top"' "${@:3}"; }
-""".strip()
+WATCH = shell_script("remote/watch.sh").strip()
 
 # The parent of the script is `timeout`, which treats SIGALRM as the end of its own time.
 STALL_GUARD = (

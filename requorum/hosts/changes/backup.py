@@ -7,14 +7,14 @@ from typing import Protocol, runtime_checkable
 
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.progress import seconds_for
-from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, quote
+from requorum.common.shell import assign, call, shell_script
+from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, define, quote
 from requorum.hosts.changes.sandbox import STOP
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.config_files import location
 from requorum.hosts.launchers.facts.runtime import LOG, TOOL
 from requorum.remote.recording import harmless
-from requorum.remote.sync import SYNC_PROGRAM
+from requorum.remote.sync import SET_SYNC_PROGRAM
 from requorum.run.change import Change, Shell
 
 OTHER_FILES = "other-files"
@@ -27,7 +27,6 @@ KEYS_HASH = "keys-hash.txt"
 NO_READER = 127
 """The exit code of `snapshot_status` if the host has no program for it."""
 _DATABASE = "member/snap/db"
-_WAL = "'./member/wal/*'"
 _HASH_RATE = 200_000_000
 """The bytes per second that etcd hashes at least, unless its host is overloaded."""
 
@@ -36,56 +35,24 @@ DIGEST = """digest() {  # prints the SHA-256 of its input; openssl is several ti
 }"""
 """Defines the shell function `digest`, which needs `set -o pipefail`."""
 
-STAMP = """
-stamp() {  # prints a line that changes whenever file $1 is written to, or the host boots
-  stat -L -c "$(< /proc/sys/kernel/random/boot_id) %i %s %y %z" -- "$1" 2>/dev/null
-}
-is_settled() {  # File times are coarse, so a write soon after the previous one may not change the stamp of file $1.
-  [ -f "$1" ] && [ $(($(date +%s) - $(stat -L -c %Z "$1"))) -gt 2 ]
-}"""
+STAMP = shell_script("hosts/changes/stamp.sh")
 """Defines the shell functions `stamp` and `is_settled`."""
 
-_STATUS = (
-    STAMP
-    + """
-status() {  # runs `snapshot status` on file $1, and may use the directory $2 for a copy
-  local reader version= code
-  reader=$(tool etcdutl || tool etcdctl) || { echo "expected etcdctl on this host; found none" >&2; return 127; }
-  [[ $reader == */etcdutl ]] || version=$(ETCDCTL_API=3 "$reader" version 2>&1)
-  # From 3.6 on, etcdctl answers this command with its help text.
-  if [[ $version =~ 'etcdctl version: '(3[.]([0-9]+)[^[:space:]]*) ]] && ((BASH_REMATCH[2] >= 6)); then
-    echo "expected etcdutl on this host; found only etcdctl ${BASH_REMATCH[1]}, which cannot read a snapshot." \\
-      "Install etcdutl next to etcd." >&2
-    return 127
-  fi
-  # etcdctl 3.2 adds a free list to a newer database, which has none. That must not happen to a backup.
-  if [[ $version != "etcdctl version: 3."[012].* || $(od -An -j48 -N8 -tx8 "$1" 2>&1) != *ffffffffffffffff ]]; then
-    ETCDCTL_API=3 "$reader" snapshot status "$1" -w json; return
-  fi
-  mkdir -p -m 0700 "$2" && cp --reflink=auto "$1" "$2/db" && ETCDCTL_API=3 "$reader" snapshot status "$2/db" -w json
-  code=$?; rm -rf "$2"; return $code
-}
-status_record() { stamp "$1" && status "$@"; } 2>/dev/null"""
-)
-"""Defines the shell functions `stamp`, `status` and `status_record`, which need `tool`."""
-
-_ALL_SUMS = rf"""
-all_sums() {{  # checksum the files below the current directory in sha256sum's format; the arguments are tests of find
-  # openssl hashes large files five times faster, using CPU instructions. It escapes unusual names differently: not for those.
-  local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*') files=(. -type f ! -name {SUMS} "$@")
-  type -P openssl > /dev/null || large=(-false)
-  find "${{files[@]}}" ! \( "${{large[@]}}" \) -print0 | xargs -0 -r sha256sum &&
-    find "${{files[@]}}" "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
-}}"""
-"""Defines the shell function `all_sums`, which needs `set -o pipefail`."""
+_STATUS = STAMP + shell_script("hosts/changes/snapshot_status.sh")
+"""Defines the shell functions `stamp`, `snapshot_status` and `status_record`, which need `tool`."""
 
 LOG_LINES = 20_000
 
 
 def _status_scratch(backup: str) -> str:
-    """Return the quoted directory for `status`. It is named like a partial copy, so that a leftover is removed too."""
+    """Return the spare directory for `snapshot_status`. It is named like a partial copy, so that a leftover is removed too."""
     parent, _, name = backup.rpartition("/")
-    return quote(f"{parent}/etcd-status-{name}.part")
+    return f"{parent}/etcd-status-{name}.part"
+
+
+def _prelude(backup: str) -> str:
+    """Return the shell functions and variables with which a copy or a snapshot is hashed and checked."""
+    return DIGEST + _STATUS + assign(sums_name=SUMS, status_name=STATUS, status_spare_dir=_status_scratch(backup))
 
 
 @dataclass(frozen=True)
@@ -117,117 +84,30 @@ class CopyTree(ScriptChange):
         return f"[ -f {quote(self.to)}/{SUMS} ]"
 
     def act(self) -> str:
-        source, to, part = quote(self.source), quote(self.to), quote(self.to + ".part")
-        check = f'exec {{checking}}< <(status_record "$db_copy" {_status_scratch(self.to)} && echo complete)'
-        # A login would need quorum. The forced start waits for this copy, so a slow answer is given up on.
-        hash_keys = f"PATIENCE={2 + self.size // _HASH_RATE}s ctl endpoint hashkv -w json < /dev/null 2>/dev/null"
-        ask = f'[ -z "$before" ] || [ -n "$etcd_login" ] || exec {{asking}}< <({hash_keys})'
-        return f"""set -o pipefail
-{DIGEST}{_STATUS}{_ALL_SUMS}
-local hashing_wal=
-local before hashing db_sum asking= flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
-mkdir -p "$(dirname {to})" || return 1
-listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
-  (cd {part} && find . -type d -printf '%p/\\0') | (cd "$1" && xargs -0 -r sh -c '
-    find "$@" -maxdepth 1 -type f ! -name "*.wal" ! -name "*.tmp" ! -path "./{self.leave_out}" \\
-      ! -path "./${{etcd_fence##*/}}" -print0' find)
-}}
-is_equal() {{  # compare the other files by content. Hashing is slower than cmp, but takes one process for many small files.
-  local file small=(/dev/null)
-  while IFS= read -r -d '' file; do
-    case $file in
-      "./$hashed") ;;
-      */snap/*) cmp -s {source}/"$file" {part}/"$file" || return 1;;
-      *) small+=("$file");;
-    esac
-  done < <({{ listed {source}; listed {part}; }} | sort -zu)
-  sums() {{ cd "$1" && printf '%s\\0' "${{small[@]}}" | xargs -0 sha256sum 2>&1; }}
-  [ "$(sums {source})" = "$(sums {part})" ]
-}}
-resolve_links() {{  # replace each symlink that leaves the tree by a copy of its target
-  local root copy_root pass link at to copied
-  root=$(readlink -f {source}) && copy_root=$(readlink -f {part}) || return 1
-  for pass in 1 2 3 4; do  # a copied target may contain such symlinks too
-    copied=
-    while IFS= read -r -d '' link; do
-      at=$root/${{link#./}}
-      to=$(readlink -e "$at") || continue  # a dangling symlink
-      [ -f "$to" ] || [ -d "$to" ] || continue
-      to=${{to%/}}  # / becomes empty, so that every path is below it
-      # An absolute symlink to a file of the tree would still lead to the original.
-      [[ ! -f $to || $to != "$root"/* || $(readlink "$at") != /* || ! -f $copy_root${{to#"$root"}} ]] ||
-        ln -sfrT "$copy_root${{to#"$root"}}" {part}/"$link" || return 1
-      # Skip a symlink within the tree, and one to a parent of itself or of the copy: that would recurse forever.
-      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] || continue
-      rm -f {part}/"$link" && cp -a --reflink=auto --sparse=always -T "$to" {part}/"$link" || return 1
-      copied=yes
-    done < <(cd {part} && find . -type l -print0)
-    [ -n "$copied" ] || break
-  done
-}}
-copy_files() {{
-  (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' ! -name "${{etcd_fence##*/}}" -print0 |
-    xargs -0 -r cp -a --reflink=auto --sparse=always -t {part}) && resolve_links
-}} 2>&1
-copy() {{
-  local attempt output db={source}/{_DATABASE} db_copy={part}/{_DATABASE}
-  for attempt in 1 2 3 4 5; do
-    [ -z "$flushing" ] || wait "$flushing"
-    before= asking= flushing= hashed= hashing_wal=
-    rm -rf {part} && mkdir -m 0700 {part} || return 1
-    ! is_settled "$db" || before=$(stamp "$db")  # Any other database is compared instead.
-    [ -z "$before" ] || exec {{hashing}}< <(digest 2>/dev/null < "$db" && echo complete)
-    {ask if self.saves_hash else ""}
-    output=$(rq_watch_size "Copy the data" {self.size} {part} copy_files) || {{
-      case $output in
-        *"No space left"*|*"quota exceeded"*) echo "$output" >&2; return 1;;
-        *) continue;;
-      esac
-    }}
-    find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
-    [ ! -f "$db_copy" ] || {{ flush & flushing=$!; }}
-    {check if self.saves_status else ""}
-    # The comparison must not wait for this hash, because etcd could write to its database meanwhile.
-    [ ! -d {part}/member/wal ] || exec {{hashing_wal}}< <({{ cd {part} && all_sums -path {_WAL} && echo complete; }} 2>/dev/null)
-    rq_watch_read "Verify the copy" {self.size} is_unchanged && return 0
-  done
-  echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
-  return 1
-}}
-is_unchanged() {{
-  if [ -n "$before" ] && read -r db_sum <&"$hashing" && read -r _ <&"$hashing" && [ "$(stamp "$db")" = "$before" ] &&
-    [ "$(readlink -f "$db_copy")" = "$(readlink -f {part})/{_DATABASE}" ] &&
-    [ "$(stat -L -c %s "$db")" = "$(stat -c %s "$db_copy")" ]; then hashed={_DATABASE}; fi
-  is_equal
-}}
-flush() {{ find {part} -type f -print0 | xargs -0 -r {SYNC_PROGRAM}; }}
-seal() {{
-  local sums record wal_sums= unhashed=(! -path "./$hashed")
-  if [ -n "$asking" ] && record=$(cat <&"$asking") && [ -n "$record" ] && [ -n "$hashed" ] &&
-    [ "$(stamp {source}/{_DATABASE})" = "$before" ]; then
-    {{ stamp {part}/{_DATABASE} && echo "$record"; }} > {part}/{KEYS_HASH} || return 1
-  fi
-  if [ -n "$hashing_wal" ] && record=$(cat <&"$hashing_wal") && [[ $record == *complete ]]; then
-    wal_sums=${{record%complete}}
-    unhashed+=(! -path {_WAL})
-  fi
-  sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums "${{unhashed[@]}}") || return 1
-  sums+=$'\\n'$wal_sums
-  [ -z "$hashed" ] || sums+=$'\\n'"$db_sum  ./$hashed"
-  if [ -n "$checking" ] && record=$(cat <&"$checking") && [[ $record == *complete ]]; then
-    printf %s "${{record%complete}}" > {part}/{STATUS} || return 1
-    sums=$(grep -v '  [.]/{STATUS}$' <<< "$sums"; cd {part} && sha256sum ./{STATUS}) || return 1
-  fi
-  {{ [ -z "$flushing" ] || wait "$flushing"; }} &&  # Linux reports a write error only once
-    sed '/^$/d' <<< "$sums" | sort -k 2 > {part}/{SUMS} && flush && mv -T {part} {to} && sync "$(dirname {to})"
-}}
-{self._fill()} && seal && return 0
-rm -rf {part}  # free the space of the incomplete copy
-return 1"""
+        script = _prelude(self.to) + SET_SYNC_PROGRAM
+        script += shell_script("hosts/changes/copy_files.sh") + shell_script("hosts/changes/copy_tree.sh")
+        if self.saves_hash:
+            script += shell_script("hosts/changes/copy_key_hash.sh")
+            script += assign(key_hash_file=f"{self._part}/{KEYS_HASH}", key_hash_seconds=2 + self.size // _HASH_RATE)
+        script += assign(
+            copy_source=self.source,
+            copy_part=self._part,
+            copy_leave_out=self.leave_out,
+            copy_size=self.size,
+            copy_saves_status=self.saves_status,
+            copy_saves_hash=self.saves_hash,
+            database_name=_DATABASE,
+        )
+        return script + self._define_fill() + call("copy_tree", self.to)
 
-    def _fill(self) -> str:
-        """Return the shell code that fills the incomplete copy. It may call `copy`."""
-        return "copy"
+    @property
+    def _part(self) -> str:
+        """The name of the copy while it is incomplete."""
+        return f"{self.to}.part"
+
+    def _define_fill(self) -> str:
+        """Return the shell function `fill_copy`, which creates and fills the incomplete copy."""
+        return define("fill_copy", "copy_until_equal")
 
     @property
     def seconds(self) -> float:
@@ -251,21 +131,15 @@ class CopyConfiguration(CopyTree):
         files = " ".join(map(quote, (*self.required, *self.optional)))
         return f"cp -aL --parents {files} {quote(self.to)}/{OTHER_FILES}/\n{super().describe()}    (if it exists)"
 
-    def _fill(self) -> str:
-        part = quote(self.to + ".part")
-        return f"""add() {{
-  local to={part}/{OTHER_FILES}$1
-  local from=$1
-  [ "$1" != {KUBEADM.manifest} ] || from={location(KUBEADM.manifest)}
-  mkdir -p "${{to%/*}}" && cp -aL -T "$from" "$to" && cmp "$from" "$to" >&2
-}}
-fill() {{
-  local path
-  if [ -d {quote(self.source)} ]; then copy; else rm -rf {part} && mkdir -m 0700 {part}; fi || return 1
-  for path in {" ".join(map(quote, self.required))}; do add "$path" || return 1; done
-  for path in {" ".join(map(quote, self.optional))}; do [ ! -f "$path" ] || add "$path" || return 1; done
-}}
-fill"""
+    def _define_fill(self) -> str:
+        commands = ["copy_directory_if_present"]
+        commands += [f"add_required_file {quote(path)} {location(path)}" for path in self.required]
+        commands += [f"add_optional_file {quote(path)} {location(path)}" for path in self.optional]
+        return (
+            shell_script("hosts/changes/copy_configuration.sh")
+            + assign(other_files_dir=f"{self._part}/{OTHER_FILES}")
+            + define("fill_copy", " &&\n".join(commands))
+        )
 
 
 @dataclass(frozen=True)
@@ -314,34 +188,13 @@ class SaveSnapshot(ScriptChange):
         return f"[ -f {quote(self.to)}/{SUMS} ]"
 
     def act(self) -> str:
-        to = quote(self.to)
-        check = (
-            f"{{ status_record snapshot.db {_status_scratch(self.to)} > {STATUS} || rm -f {STATUS}; }} & checking=$!"
+        return (
+            _prelude(self.to)
+            + shell_script("hosts/changes/save_snapshot.sh")
+            + assign(snapshot_saves_status=self.saves_status)
+            + define("write_snapshot", self._saved())
+            + call("save_snapshot_in", self.to, self.size, *self._other_files())
         )
-        return f"""set -o pipefail
-{DIGEST}{_STATUS}
-mkdir -p -m 0700 {to} && cd {to} && exec {{saving}}< . || return 1
-flock "$saving" 2>/dev/null  # waits for an attempt whose connection was lost
-[ ! -f {SUMS} ] || return 0
-rm -f snapshot.db snapshot.db.part {STATUS} || return 1
-write_out() {{  # flushes the file as it grows, until the input ends. One flush at the end would take seconds, and stall etcd.
-  while read -r -t 1; [ $? -gt 128 ]; do
-    {{ dd of=/dev/stdin count=0 conv=notrunc,fdatasync status=none 2>&3 || return 1; }} 3>&2 2>/dev/null < snapshot.db.part
-  done
-  return 0
-}}
-save() {{ ({self._saved()} >&2; exit) | write_out; }}
-sums() {{
-  local sum file checking=
-  {check if self.saves_status else ""}
-  sum=$(digest < snapshot.db) && echo "$sum  ./snapshot.db" || return 1
-  [ -z "$checking" ] || wait "$checking"
-  for file in {" ".join(self._other_files())}; do [ ! -f "$file" ] || {{ sync "$file" && sha256sum "./$file"; }} || return 1; done
-}}
-rq_watch_size "Save the snapshot" {self.size} snapshot.db save >&2 && sync snapshot.db &&
-  sums > {SUMS}.part && sync {SUMS}.part && mv -fT {SUMS}.part {SUMS} && sync . && return 0
-rm -f snapshot.db snapshot.db.part {STATUS} {SUMS}.part  # free the space of the incomplete copy
-return 1"""
 
     def _saved(self) -> str:
         """Return the shell command that writes snapshot.db."""
@@ -375,14 +228,14 @@ def snapshot_status(path: str) -> str:
     return f"""{TOOL}{_STATUS}
 file={quote(path)}
 {{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} ||
-  status "$file" {_status_scratch(backup)}"""
+  snapshot_status "$file" {quote(_status_scratch(backup))}"""
 
 
 def saved_hash(database: str) -> str:
     """Return the command that prints the `KEYS_HASH` of a copied database. It fails if there is none, or the copy has changed."""
     backup = database.removesuffix(f"/{_DATABASE}")
     return f"""#: read the hash that was saved with the copy
-{_STATUS}
+{STAMP}
 {{ read -r saved && [ "$saved" = "$(stamp {quote(database)})" ] && cat; }} 2>/dev/null < {quote(backup)}/{KEYS_HASH}"""
 
 

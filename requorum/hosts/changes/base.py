@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import BACKUP_STEM
 from requorum.common.parsing.etcd_log import readable_log
+from requorum.common.shell import call, shell_script
 from requorum.hosts.facts.client_host import Facts
 from requorum.hosts.facts.shell import CTL
 from requorum.remote.recording import filtered, recorded_errors
@@ -19,11 +20,19 @@ quote = shlex.quote
 LABELLED = 'command -v getenforce >/dev/null && [ "$(getenforce)" != Disabled ]'
 """Shell condition: SELinux is enabled, so files have labels."""
 
+HAS_LABELS = f"has_selinux_labels() {{ {LABELLED}; }}\n"
+"""Defines `LABELLED` as the shell function `has_selinux_labels`."""
+
 BACKUP_GLOB = f"{BACKUP_STEM}*"
 """Matches the backups inside a data directory, whether Requorum or an installer made them."""
 
 UNFINISHED = ".requorum.new-??????"
 """The suffix, as a glob, of a temporary file that replaces another file once it is complete."""
+
+
+def define(function: str, *lines: str) -> str:
+    """Return the definition of a shell function, including its newline. It hands a command to a `.sh` file."""
+    return "\n".join([f"{function}() {{", *lines, "}\n"])
 
 
 def new_file(target: str) -> str:
@@ -40,14 +49,14 @@ def atomic_copy(source: str, to: str, beside: str = "") -> str:
     The copy gets the SELinux label of the file it replaces, because a backup on NFS has NFS's label. `beside` is the path next to
     which the temporary file is created, if not `to`.
     """
-    return f"""mkdir -p "$(dirname {to})" || return 1
+    functions = HAS_LABELS + shell_script("hosts/changes/atomic_copy.sh")
+    return f"""{functions}mkdir -p "$(dirname {to})" || return 1
 {new_file(beside or to)}
-cp -a -L -T {source} "$new" && {{ ! {{ [ -e {to} ] && {LABELLED}; }} || chcon --reference={to} "$new" || true; }} &&
-  sync "$new" && mv -fT "$new" {to} && sync "$(dirname {to})" || {{
-  rm -f "$new"; return 1; }}"""
+copy_into_place {source} "$new" {to} || {{ rm -f "$new"; return 1; }}"""
 
 
-_ALREADY_APPLIED, _DONE = "requorum: already applied", "requorum: done"
+_ALREADY_APPLIED = "requorum: already applied"
+_DONE = "requorum: done"
 
 
 @dataclass(frozen=True)
@@ -80,29 +89,14 @@ class ScriptChange(Change[Shell]):
         return 0 if is_watched(self.act()) else self.seconds
 
     def script(self) -> str:
-        body = f"""#: the change: check, apply if needed, wait until it is in effect
-{CTL}
-holds() {{
-{self.test()}
-}}
-act() {{
-{self.act()}
-}}
-if holds; then echo {quote(_ALREADY_APPLIED)}; exit 0; fi
-act; code=$?
-end=$((SECONDS + {int(self.seconds)} + 1))  # bash counts whole seconds
-until holds; do
-  if [ $code -ne 0 ] || [ $SECONDS -ge $end ]; then
-    echo "requorum: the change did not take effect (the action's exit code was $code)" >&2
-    if declare -F found > /dev/null; then echo "found:" $(found) >&2; fi  # details that the action provides
-    exit 1
-  fi
-  sleep 0.05
-done
-echo {quote(_DONE)}
-"""
-        title, _, rest = body.partition("\n")
-        return f"{title}\n{with_watch(rest)}"
+        body = (
+            f"{CTL}\n"
+            + define("holds", self.test())
+            + define("act", self.act())
+            + shell_script("hosts/changes/apply.sh")
+            + call("apply_change", int(self.seconds), _ALREADY_APPLIED, _DONE)
+        )
+        return f"#: the change: check, apply if needed, wait until it is in effect\n{with_watch(body)}\n"
 
     def do(self, shell: Shell) -> bool:
         return self._run_script(shell, is_exclusive=True)

@@ -8,60 +8,21 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from requorum.common.parsing.backup_names import BACKUP_PREFIX
-from requorum.hosts.changes.base import BACKUP_GLOB, LABELLED, ScriptChange, quote
+from requorum.common.shell import assign, call, shell_script
+from requorum.hosts.changes.base import BACKUP_GLOB, HAS_LABELS, LABELLED, ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.shell import NEEDED
-from requorum.remote.sync import SYNC_PROGRAM
+from requorum.remote.sync import SET_SYNC_PROGRAM
 
-MOVE_FUNCTIONS = f"""{NEEDED}
-passes() {{ ls "$1" 2>/dev/null | grep -xE '[0-9]+(\\.part)?' | sort -n; }}  # list the passes in a directory, in order
-next_pass() {{ local last; last=$(passes "$1" | tail -n 1); echo $((${{last%.part}} + 1)); }}
-contents() {{
-  find -H "$1" -mindepth 1 -maxdepth 1 ! -name '{BACKUP_GLOB}' ! -name lost+found ! -name "${{etcd_fence##*/}}" "${{@:2}}"
-}}
-is_movable() {{  # fail if a directory is or contains a system directory
-  local needed
-  needed=$(needed_in "$1")
-  [ -z "$needed" ] || {{ echo "$1 is or contains a system directory:" $needed >&2; return 1; }}
-}}
-mkdir_like() {{  # create missing directories with the owner, mode and label of $1
-  local like=$1 directory
-  for directory in "${{@:2}}"; do
-    [ ! -d "$directory" ] || continue
-    mkdir "$directory" && chown --reference="$like" "$directory" && chmod --reference="$like" "$directory" || return 1
-    {LABELLED} && chcon --reference="$like" "$directory"
-  done
-  true
-}}
-move_into() {{  # move each NUL-terminated path on stdin into $1, completely or not at all
-  local entry to other new=$1/requorum.tmp
-  while IFS= read -r -d '' entry; do
-    to=$1/${{entry##*/}}
-    if [ ! -L "$entry" ] && [[ -f $entry || -d $entry ]] &&
-      [ "$(stat -L -c %d "${{entry%/*}}")" != "$(stat -L -c %d "$1")" ]; then
-      # Across file systems: copy, rename the complete copy, then delete the source. A kill may come in between.
-      if [ ! -e "$to" ]; then
-        rm -rf "$new" && cp -a -T "$entry" "$new" &&
-          find "$new" \\( -type f -o -type d \\) -exec {SYNC_PROGRAM} {{}} + || return 1
-        mv -nT "$new" "$to" || return 1
-      fi
-      # A directory may be partly deleted already. Whatever is left of it must be in the copy.
-      other=$(cd "${{entry%/*}}" && find "./${{entry##*/}}" -type f ! -exec cmp -s {{}} "$1/{{}}" \\; -print -quit) &&
-        [ -z "$other" ] || {{ echo "$to already exists" >&2; return 1; }}
-      sync "$1" && rm -rf "$entry" || return 1
-    else
-      [ ! -e "$to" ] && [ ! -L "$to" ] || {{ echo "$to already exists" >&2; return 1; }}
-      mv -nT "$entry" "$to" || return 1
-    fi
-  done
-}}
-"""
-"""Shell functions for the changes that move data.
-
-Each move aside is a pass, with a numbered directory N. It is named N.part while some of its contents are in their original
-location. So an interrupted move is resumed, in either direction, and is never mistaken for a complete one.
-"""
+MOVE_FUNCTIONS = (
+    NEEDED
+    + shell_script("hosts/changes/data_dir.sh")
+    + HAS_LABELS
+    + SET_SYNC_PROGRAM
+    + assign(data_backup_glob=BACKUP_GLOB)
+)
+"""Shell functions for the changes that move data. Each move aside is a numbered pass, as data_dir.sh explains."""
 
 
 def _define_movable(names: tuple[str, ...]) -> str:
@@ -124,9 +85,10 @@ if {LABELLED} && [[ $(stat -L -c %C "$path") =~ :(unlabeled|file)_t ]]; then res
 chown -- {quote(self.owner)} "$path" && sync "$path\""""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        found = facts.machine.provisions
-        found = replace(found, denied=tuple(one for one in found.denied if one.path != self.path))
-        return replace(facts, machine=replace(facts.machine, provisions=found))
+        provisions = facts.machine.provisions
+        still_denied = tuple(denial for denial in provisions.denied if denial.path != self.path)
+        provisions = replace(provisions, denied=still_denied)
+        return replace(facts, machine=replace(facts.machine, provisions=provisions))
 
 
 @dataclass(frozen=True)
@@ -156,14 +118,7 @@ class MoveAside(ScriptChange):
         return _define_movable(self.names) + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
 
     def act(self) -> str:
-        data_dir, to = quote(self.data_dir), quote(self.to)
-        return f"""[ -d {data_dir} ] || {{ echo {data_dir}" does not exist" >&2; return 1; }}
-is_movable {data_dir} || return 1
-part=$(passes {to} | grep -m 1 part) || part=$(next_pass {to}).part
-mkdir_like {data_dir} "$(dirname {to})" {to} {to}/"$part" || return 1
-movable {data_dir} -print0 | rq_watch_size "Move the data aside" 0 {to}/"$part" move_into {to}/"$part" || return 1
-for part in $(passes {to} | grep part); do mv -nT {to}/"$part" {to}/"${{part%.part}}" || return 1; done
-sync {data_dir}"""
+        return shell_script("hosts/changes/move_aside.sh") + call("move_data_aside", self.data_dir, self.to)
 
     def after(self, facts: HostFacts) -> HostFacts:
         entries = facts.machine.data_entries
@@ -197,36 +152,5 @@ class MoveBack(ScriptChange):
         return f'{_define_movable(self.names)}[ -z "$(passes {quote(self.aside)})" ]'
 
     def act(self) -> str:
-        data_dir, aside, after = quote(self.data_dir), quote(self.aside), quote(self.after_it)
-        return f"""{IS_RUNNING}
-! etcd_lives || {{ echo "etcd is running, so its data was not moved" >&2; return 1; }}
-first=$(passes {aside} | head -n 1)
-for later in $(passes {aside} | tail -n +2); do  # later passes go first, so that the first pass stays recognizable
-  mkdir_like {aside}/"$first" "$(dirname {after})" {after} || return 1
-  mv -nT {aside}/"$later" {after}/"$(next_pass {after})" || return 1
-done
-if [[ $first != *.part ]]; then
-  if [ -d {data_dir} ] && [ -n "$(movable {data_dir})" ]; then
-    is_movable {data_dir} || return 1
-    pass={after}/$(next_pass {after})
-    mkdir_like {aside}/"$first" "$(dirname {after})" {after} "$pass" || return 1
-    movable {data_dir} -print0 | rq_watch_size "Move the data aside" 0 "$pass" move_into "$pass" || return 1
-  fi
-  mv -nT {aside}/"$first" {aside}/"$first.part" && first=$first.part || return 1
-fi
-mkdir_like {aside}/"$first" {data_dir} || return 1
-while IFS= read -r -d '' name; do
-  [ -e {data_dir}/"$name" ] || [ -L {data_dir}/"$name" ] || continue
-  [ -z "$(movable {aside}/"$first" -name "$name")" ] || continue
-  pass={after}/$(next_pass {after})
-  mkdir_like {aside}/"$first" "$(dirname {after})" {after} "$pass" && mv -nT {aside}/"$first/$name" "$pass/$name" || return 1
-done < <(contents {aside}/"$first" ! -name requorum.tmp -printf '%f\\0')
-find {aside}/"$first" -mindepth 1 -maxdepth 1 ! -name requorum.tmp -print0 |
-  rq_watch_size "Move the data back" 0 {data_dir} move_into {data_dir} || return 1
-sync {data_dir}
-rm -rf {aside}/"$first"/requorum.tmp
-rmdir {aside}/"$first" || return 1
-for directory in {aside} "$(dirname {aside})"; do
-  [[ $directory != */{BACKUP_PREFIX}* ]] || rmdir "$directory" 2>/dev/null
-done
-true  # the directories may contain other files of this recovery"""
+        functions = IS_RUNNING + shell_script("hosts/changes/move_back.sh")
+        return functions + call("move_data_back", self.data_dir, self.aside, self.after_it, BACKUP_PREFIX)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 
 from requorum.common.parsing.etcd_log import readable_log
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.client import Creation, EtcdClient, Pair
 from requorum.hosts.facts.shell import CTL
 from requorum.remote import Remote, Result
@@ -22,17 +23,9 @@ from requorum.remote.transactions import (
 )
 from requorum.run.change import ChangeFailedError
 
-_RUN = rf"""
-etcdctl_path=$(tool etcdctl)
-exec {{output}}>&1
-txn() {{  # runs the transaction in the next $1 bytes of the input
-  local errors
-  errors=$(head -c "$1" | PATIENCE={SECONDS}s ctl txn "${{@:2}}" 2>&1 >&$output) && return
-  grep -avE '{QUOTED_INPUT}' <<< "$errors" | grep -aoE '{KNOWN_ERRORS}' | tail -n 1 | grep . >&2 ||
-    echo "{HIDDEN_ERROR}" >&2
-  return 1
-}}
-"""
+_RUN = shell_script("hosts/changes/transactions.sh") + assign(
+    txn_seconds=SECONDS, txn_quoted_input=QUOTED_INPUT, txn_known_errors=KNOWN_ERRORS, txn_hidden_error=HIDDEN_ERROR
+)
 _LEASES = """
 ctl lease list < /dev/null 2> /dev/null | grep -E '^(found [0-9]+ leases|-?[0-9a-f]+)$' && exit
 while read -r lease; do  # etcd 3.2 cannot list them
@@ -83,14 +76,8 @@ class HostClient(EtcdClient):
 
     def create(self, batches: Sequence[Sequence[Pair]]) -> Creation:
         texts = [encode_creation(batch) for batch in batches]
-        script = f"""#: create the keys that do not exist
-{CTL}{_RUN}
-for size in {" ".join(str(len(text)) for text in texts)}; do
-  answer=$(exec {{output}}>&1; txn $size) || {{ cat > /dev/null; exit 1; }}
-  echo "${{answer:0:7}}"
-  [[ $answer == SUCCESS* ]] || break
-done
-cat > /dev/null"""
+        command = call("run_txns_until_failure", *map(len, texts))
+        script = f"#: create the keys that do not exist\n{CTL}{_RUN}{command}"
         seconds = 2 * SECONDS + 5 * len(texts)
         result = self._remote.run(script, seconds=seconds, stdin="".join(texts).encode(), change=True)
         answers = result.stdout.split()

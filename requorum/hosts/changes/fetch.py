@@ -94,7 +94,7 @@ yielding=nice; ! ionice -c 2 -n 7 true 2>/dev/null || yielding="nice ionice -c 2
         """
         to, cancelled = Path(self.to), cancelled or threading.Event()
         try:
-            for directory in reversed([one for one in to.parents if not one.exists()]):
+            for directory in reversed([parent for parent in to.parents if not parent.exists()]):
                 directory.mkdir(mode=0o700, exist_ok=True)  # `parents=True` would ignore the mode
             try:
                 return self._transfer(shell, cancelled, compressed=self.size <= SMALL_BYTES)

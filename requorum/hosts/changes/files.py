@@ -15,8 +15,17 @@ from requorum.common.parsing.diff import unified_hunks
 from requorum.common.parsing.file_secrets import redact_env_file
 from requorum.common.parsing.words import common_length
 from requorum.common.parsing.yaml_secrets import redact_yaml
+from requorum.common.shell import call, shell_script
 from requorum.etcd.config.traced import Span, join
-from requorum.hosts.changes.base import LABELLED, UNFINISHED, ClientChange, ScriptChange, atomic_copy, new_file, quote
+from requorum.hosts.changes.base import (
+    HAS_LABELS,
+    UNFINISHED,
+    ClientChange,
+    ScriptChange,
+    atomic_copy,
+    new_file,
+    quote,
+)
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import Facts, with_clients
 from requorum.hosts.facts.host import HostFacts
@@ -30,20 +39,12 @@ def atomic_write(written: str, *, mode: str = "0644", beside: str = '"$path"') -
     The file keeps its owner, mode and SELinux label, and a symbolic link to it stays a link. `mode` applies to a new file.
     `beside` is a shell word: the path next to which the temporary file is created.
     """
-    return f"""set -o pipefail
-[ -L "$path" ] && [ -f "$path" ] && path=$(readlink -f "$path")
-mkdir -p "$(dirname "$path")" || return 1
+    functions = HAS_LABELS + shell_script("hosts/changes/atomic_write.sh")
+    return f"""{functions}set -o pipefail
+prepare_replaced_path || return 1
 {new_file(beside)}
 {written} > "$new" || {{ rm -f "$new"; return 1; }}
-if [ -f "$path" ]; then
-  chown --reference="$path" "$new" && chmod --reference="$path" "$new" || {{ rm -f "$new"; return 1; }}
-  if {LABELLED} && [ "$(stat -c %C "$path")" != "$(stat -c %C "$new")" ]; then
-    chcon --reference="$path" "$new" || {{ rm -f "$new"; return 1; }}
-  fi
-else
-  chmod {mode} "$new" || {{ rm -f "$new"; return 1; }}
-fi
-sync "$new" && mv -fT "$new" "$path" && sync "$(dirname "$path")" || {{ rm -f "$new"; return 1; }}
+install_replacement "$new" {mode} || {{ rm -f "$new"; return 1; }}
 """
 
 
@@ -265,28 +266,23 @@ class AssembleFile(ScriptChange):
         return f'[ "$(sha256sum 2>/dev/null < {quote(self.path)})" = "{self.sha256}  -" ]'
 
     def act(self) -> str:
-        printed = " && ".join(
-            f"printf %s {quote(part)}"
-            if isinstance(part, str)
-            else f"head -c {part.end} {quote(part.path)} | tail -c +{part.start + 1}"
-            for part in self.parts
-        )
-        # The original may be protected by its directory alone, so the copy must be as well.
-        close = f"""chmod 700 "$folder" || return 1
-reader={quote(self.reader)}
-{{ [ -n "$reader" ] && chown "$reader" "$folder" 2>/dev/null; }} ||
-  chown --reference={quote(self.reader_of)} "$folder" || return 1
-"""
-        return f"""path={quote(self.path)} like={quote(self.like)}
-folder=$(dirname "$path")
-mkdir -p "$folder" || return 1
-rmdir "$path" 2>/dev/null  # Docker creates a directory in place of a missing file that it is to mount
-{close if self.reader_of else ""}{new_file('"$path"')}
-{{ {printed}; }} > "$new"
-[ "$(sha256sum < "$new")" = "{self.sha256}  -" ] || {{ rm -f "$new"
-  echo "$path was not written: a file of etcd's settings has changed since it was read, or /run is full" >&2; return 1; }}
-chown --reference="$like" "$new" && chmod --reference="$like" "$new" &&
-  {{ ! {{ {LABELLED}; }} || chcon --reference="$like" "$new"; }} && mv -fT "$new" "$path" || {{ rm -f "$new"; return 1; }}"""
+        functions = HAS_LABELS + shell_script("hosts/changes/assemble_file.sh")
+        prepare = call("prepare_assembled_path", self.path, self.reader, self.reader_of)
+        install = call("install_assembled_file", self.path, self.sha256, self.like)
+        return f"""{functions}{prepare} || return 1
+{new_file(quote(self.path))}
+{{ {self._print_parts()}; }} > "$new"
+{install} "$new" || {{ rm -f "$new"; return 1; }}"""
+
+    def _print_parts(self) -> str:
+        """Return the shell command that prints the content."""
+        commands = []
+        for part in self.parts:
+            if isinstance(part, str):
+                commands.append(f"printf %s {quote(part)}")
+            else:
+                commands.append(f"head -c {part.end} {quote(part.path)} | tail -c +{part.start + 1}")
+        return " && ".join(commands)
 
 
 @dataclass(frozen=True)
@@ -309,10 +305,8 @@ class RestoreFile(ScriptChange):
   [ "$(stat -L -c '%u:%g %a' {path})" = "$(stat -L -c '%u:%g %a' {backup})" ]"""
 
     def act(self) -> str:
-        return f"""path={location(self.path)} backup={quote(self.backup)}
-has_sum() {{ [ "$(sha256sum < "$1")" = "$2  -" ]; }}
-has_sum "$backup" {self.sha256} || {{ echo "$backup has changed since the backup was made" >&2; return 1; }}
-has_sum "$path" {self.instead} || has_sum "$path" {self.sha256} || {{
-  echo "$path was changed by something else after Requorum read it" >&2; return 1; }}
+        functions = shell_script("hosts/changes/restore_file.sh")
+        return f"""{functions}path={location(self.path)} backup={quote(self.backup)}
+require_restorable_file "$path" "$backup" {quote(self.instead)} {quote(self.sha256)} || return 1
 [ -L "$path" ] && path=$(readlink -f "$path")
 {atomic_copy('"$backup"', '"$path"', beside(self.path))}"""

@@ -1,27 +1,52 @@
-# shellcheck shell=bash disable=SC2154  # guard.py and facts/cluster_addresses.py set the variables.
-# Keep the member from running on a host whose data directory is unknown, and read the settings of one start.
+# shellcheck shell=bash
+# Keep the member from running on a host whose data directory is unknown, and read the settings of
+# one start. An argument named `process` is a directory /proc/PID.
 #
 # It needs launcher.sh, barrier.sh, process.sh, and `is_running` from the host lock.
+#
+# The guard's state is in its directory:
+#   guard      The guard's process. Removing this file ends the guard.
+#   selective  Shows that the guard kills only this cluster's etcd.
+#   trial      The process that is trying the start command.
+#   copy       Exists while a trial waits for etcd, and receives that etcd's entry in /proc.
+#   observed   The name of `copy` once it is complete.
+#   misfit     Shows that the trial has started an etcd of another cluster.
+#   unasked    The control groups that have started etcd outside a trial.
 
-is_member_process() {  # An init script may be named etcd too, and a script may ask etcd for its version.
+# The guard's directory, the host lock, and the recovery's marker.
+: "${guard=}" "${lock=}" "${marker=}"
+: "${etcd_peer_addresses=}"
+
+is_member_process() {
+    local process=$1
     local program first
-    program=$(readlink "$1/exe") && [[ ${program##*/} == *etcd* && ${program##*/} != etcdctl* ]] || return 1
-    { IFS= read -rd '' first || return 1; IFS= read -rd '' first; } < "$1/cmdline"
+    # An init script may be named etcd too.
+    program=$(readlink "$process/exe") || return 1
+    [[ ${program##*/} == *etcd* && ${program##*/} != etcdctl* ]] || return 1
+    # A script may ask etcd for its version, or run it as a proxy. The first argument shows that.
+    {
+        IFS= read -rd '' first || return 1
+        IFS= read -rd '' first
+    } < "$process/cmdline"
     [[ ! $first =~ ^(--?version|--?help|-h|gateway|grpc-proxy)$ ]]
 }
 
-is_noted_alive() {  # succeeds if the process that has written file $1 with `note_process` is running
+# Succeed if the process that has written a file with `note_process` is running.
+is_noted_alive() {
+    local note=$1
     local pid started
-    read -r pid started 2> /dev/null < "$1" && is_running "$pid" "$started"
+    read -r pid started 2> /dev/null < "$note" && is_running "$pid" "$started"
 }
 
 note_process() {
-    local identity
+    local note=$1
+    local identity=''
     identify_process
-    echo "$identity" > "$1"
+    echo "$identity" > "$note"
 }
 
-is_guard_needed() {  # A run writes its marker only once it has identified the member, which it then fences.
+# A run writes its marker only once it has identified the member, which it then fences.
+is_guard_needed() {
     [[ -e $guard/guard && ! $marker -nt $guard/guard ]]
 }
 
@@ -35,96 +60,126 @@ is_awaiting_etcd() {
     [ -d "$guard/copy" ] && is_noted_alive "$guard/trial"
 }
 
-fits_cluster() {  # succeeds if the settings of process $1 (/proc/PID) name a peer URL of this cluster
-    local settings
-    read_settings "$1"
+# Succeed if the settings of a process name a peer URL of this cluster.
+fits_cluster() {
+    local process=$1
+    local settings=''
+    read_settings "$process"
     names_any "$settings" "$etcd_peer_addresses"
 }
 
-is_from_trial() {  # succeeds if process $1 descends from the start command of the present trial
+# Succeed if a process descends from the start command of the present trial.
+is_from_trial() {
+    local process=$1
     local barrier_owner word
-    read -r barrier_owner < "$guard/trial" && is_owner_alive || return 1
+    read -r barrier_owner < "$guard/trial" || return 1
+    is_owner_alive || return 1
     while IFS= read -rd '' word; do
         [ "$word" != "REQUORUM_TRIAL=${barrier_owner/ /-}" ] || return 0
-    done < "$1/environ"
+    done < "$process/environ"
     return 1
 }
 
-# Succeed if process $1 has appeared because of the start command. A supervisor's etcd does not descend from that command.
-# It counts unless its control group has also started etcd after the stop command, without being asked.
+# Succeed if a process has appeared because of the start command.
 is_started_by_trial() {
+    local process=$1
     local groups
     is_awaiting_etcd || return 1
-    ! is_from_trial "$1" || return 0
-    read -rd '' groups < "$1/cgroup"
+    ! is_from_trial "$process" || return 0
+    # A supervisor's etcd does not descend from that command. It counts unless its control group
+    # has also started etcd after the stop command, without being asked.
+    read -rd '' groups < "$process/cgroup"
     ! grep -qsxF -- "${groups//$'\n'/ }" "$guard/unasked"
 }
 
-kill_member_process() {  # The first one that a trial has started leaves a copy of its entry in /proc.
+# The first process that a trial has started leaves a copy of its entry in /proc.
+kill_member_process() {
+    local process=$1
     local is_copied='' groups=''
-    if is_started_by_trial "$1"; then
-        (cd "$1" && exec cp -Pf --parents cmdline environ status cgroup cwd exe root fd/2 ns/net "$guard/copy")
-        [[ ! -s $guard/copy/cmdline || ! -L $guard/copy/exe ]] || is_copied=yes
+    if is_started_by_trial "$process"; then
+        (
+            cd "$process" || exit
+            exec cp -Pf --parents cmdline environ status cgroup cwd exe root fd/2 ns/net "$guard/copy"
+        )
+        # A process that has exited meanwhile has neither of these.
+        if [[ -s $guard/copy/cmdline && -L $guard/copy/exe ]]; then
+            is_copied=yes
+        fi
     elif ! is_noted_alive "$guard/trial"; then
-        read -rd '' groups < "$1/cgroup"
+        read -rd '' groups < "$process/cgroup"
         groups=${groups//$'\n'/ }
     fi
-    kill -KILL "${1#/proc/}"
+    kill -KILL "${process#/proc/}"
     [ -z "$is_copied" ] || mv -T "$guard/copy" "$guard/observed"
-    [ -z "$groups" ] || grep -qsxF -- "$groups" "$guard/unasked" || echo "$groups" >> "$guard/unasked"
+    if [ -n "$groups" ] && ! grep -qsxF -- "$groups" "$guard/unasked"; then
+        echo "$groups" >> "$guard/unasked"
+    fi
     logger -t requorum "etcd was killed because it has no data. To allow it, remove $guard/guard." &
 }
 
-# Kill process $1 if it is this cluster's etcd. One that rejects its settings exits within milliseconds, so it is frozen
-# before any program is started to look at it.
+# Kill a process if it is this cluster's etcd, or another etcd that the trial has started.
 guard_against() {
+    local process=$1
     local program=''
-    if fits_cluster "$1"; then
-        IFS= read -rd '' program < "$1/cmdline"
-        [[ ${program##*/} != etcd* ]] || kill -STOP "${1#/proc/}"
-        if is_member_process "$1"; then
-            kill_member_process "$1"
+    if fits_cluster "$process"; then
+        # An etcd that rejects its settings exits within milliseconds, so it is frozen before any
+        # program is started to look at it.
+        IFS= read -rd '' program < "$process/cmdline"
+        [[ ${program##*/} != etcd* ]] || kill -STOP "${process#/proc/}"
+        if is_member_process "$process"; then
+            kill_member_process "$process"
         elif [[ ${program##*/} == etcd* ]]; then
-            kill -CONT "${1#/proc/}"
+            kill -CONT "${process#/proc/}"
         fi
-    elif is_from_trial "$1" && is_member_process "$1" && ! fits_cluster "$1"; then  # It may have been starting.
-        kill -KILL "${1#/proc/}"
+    # The settings are read again, because the process may still have been starting the first time.
+    elif is_from_trial "$process" && is_member_process "$process" && ! fits_cluster "$process"; then
+        kill -KILL "${process#/proc/}"
         : > "$guard/misfit"
     fi
 }
 
 run_guard() {
     local file name
+    # The guard must be faster than etcd's first election, even on a busy host.
     renice -n -20 -p $$
-    echo -20 > /proc/self/autogroup  # The kernel may share the processor between sessions first.
+    # The kernel may share the processor between sessions first.
+    echo -20 > /proc/self/autogroup
     : > "$guard/selective"
     note_process "$guard/guard"
     while is_guard_needed; do
         for file in /proc/[0-9]*/comm; do
             read -r name < "$file" || continue
-            if [[ $name == etcdctl ]]; then  # Something else than a run may start the launcher, without the barrier.
+            if [[ $name == etcdctl ]]; then
+                # Something other than a run may start the launcher, without the barrier.
                 ! changes_members "${file%/comm}" || kill -KILL "${file//[!0-9]/}"
             elif [[ $name == etcd* && $name =~ ^etcd[-_]?v?[0-9.]*$ ]]; then
                 guard_against "${file%/comm}"
             fi
         done
-        [ ! -d "$guard/observed" ] || is_run_alive || rm -rf "$guard/observed"  # The operator may edit the settings.
+        # Once the run has ended, the operator may edit the settings that were observed.
+        if [ -d "$guard/observed" ] && ! is_run_alive; then
+            rm -rf "$guard/observed"
+        fi
+        # During a trial there is no pause, in which a short-lived etcd could be missed.
         is_awaiting_etcd || sleep 0.02
     done
     rm -rf "$guard"
 }
 
-is_guarded() {  # The guard of 0.7.0 kills every etcd, and lacks the file `selective`.
+# The guard of release 0.7.0 kills every etcd, and lacks the file `selective`.
+is_guarded() {
     is_noted_alive "$guard/guard" && [ -e "$guard/selective" ]
 }
 
 start_guard() {
     local end=$((SECONDS + 10)) pid
     ! is_guarded || return 0
+    # A guard that is not selective is replaced.
     if is_noted_alive "$guard/guard"; then
         read -r pid _ < "$guard/guard" && kill -KILL "$pid"
     fi
-    rm -rf "$guard" && mkdir -m 700 "$guard" || return 1
+    rm -rf "$guard" || return 1
+    mkdir -m 700 "$guard" || return 1
     run_detached "$(declare -p guard lock marker); run_guard"
     until is_guarded; do
         ((SECONDS < end)) || return 1
@@ -132,41 +187,54 @@ start_guard() {
     done
 }
 
-end_guard() {  # The guard removes its directory as it exits.
-    if is_noted_alive "$guard/guard"; then rm -f "$guard/guard"; else rm -rf "$guard"; fi
+end_guard() {
+    if is_noted_alive "$guard/guard"; then
+        # The guard removes its directory as it exits.
+        rm -f "$guard/guard"
+    else
+        rm -rf "$guard"
+    fi
 }
 
-explain_trial() {  # $1 is the start command, and file $2 has its output after byte $3.
+explain_trial() {
+    local start_command=$1 output_file=$2 earlier_bytes=$3
     if [ -e "$guard/misfit" ]; then
-        echo "This start command has started an etcd that names no peer URL of this cluster, so it was killed: $1"
+        echo "This start command has started an etcd that names no peer URL of this cluster," \
+            "so it was killed: $start_command"
     else
-        echo "No etcd process appeared after this start command: $1"
+        echo "No etcd process appeared after this start command: $start_command"
     fi
-    tail -c +$(($3 + 1)) "$2" | tail -n 3 | cut -c 1-300
+    tail -c +$((earlier_bytes + 1)) "$output_file" | tail -n 3 | cut -c 1-300
 } >&2
 
-# Run the start command $1 until etcd appears, for at most $4 seconds. Then run the stop command $2. File $3 gets the output.
+# Run the start command until etcd appears or the time is up. Then run the stop command.
 try_start() {
-    local end=$((SECONDS + $4)) starter size
+    local tried_start=$1 tried_stop=$2 tried_output=$3 tried_seconds=$4
+    local end=$((SECONDS + tried_seconds)) starter size
     if ! choose_filter; then
-        echo "The launcher was not started, because neither ip nor iptables can keep it from changing the member list." >&2
+        echo "The launcher was not started," \
+            "because neither ip nor iptables can keep it from changing the member list." >&2
         return 1
     fi
-    start_guard && note_process "$guard/trial" && rm -rf "$guard"/{observed,misfit} && mkdir -p "$guard/copy" || return 1
-    size=$(stat -c %s "$3" 2> /dev/null)
-    start_trial "$1" "$2" "$3" || return 1
+    start_guard || return 1
+    note_process "$guard/trial" || return 1
+    rm -rf "$guard"/{observed,misfit} || return 1
+    mkdir -p "$guard/copy" || return 1
+    size=$(stat -c %s "$tried_output" 2> /dev/null)
+    start_trial "$tried_start" "$tried_stop" "$tried_output" || return 1
     starter=$!
     while [[ ! -d $guard/observed ]] && ((SECONDS < end)); do
         if [ -n "$starter" ] && ! kill -0 "$starter" 2> /dev/null; then
+            # If the start command has failed, etcd gets only a moment more to appear.
             wait "$starter" || end=$((SECONDS + 3))
             starter=''
         fi
         sleep 0.05
     done
-    run_stop_command "$2" 40
+    run_stop_command "$tried_stop" 40
     end_trial
     rm -rf "$guard/copy"
     [ ! -d "$guard/observed" ] || return 0
-    explain_trial "$1" "$3" "${size:-0}"
+    explain_trial "$tried_start" "$tried_output" "${size:-0}"
     return 1
 }

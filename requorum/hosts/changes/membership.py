@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from requorum.common.shell import shell_script
 from requorum.etcd.api.responses import Member
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
@@ -26,20 +28,14 @@ class MemberChange(ScriptChange):
     def with_retries(self, command: str, *transient_errors: str) -> str:
         """Return shell code that repeats a command while etcd refuses membership changes, as it does briefly after a join.
 
-        `transient_errors` are further messages that cause a retry.
+        `command` is one simple command. `transient_errors` are further messages that cause a retry.
         """
         errors = ("unhealthy cluster", "not enough started members", *transient_errors)
-        patterns = "|".join(f'*"{error}"*' for error in errors)
-        return f"""end=$((SECONDS + {int(self.seconds)}))
-while :; do
-  output=$({command} 2>&1) && return 0
-  case $output in
-    {patterns}) ;;
-    *) echo "$output" >&2; return 1;;
-  esac
-  [ $SECONDS -lt $end ] || {{ echo "$output" >&2; return 1; }}
-  sleep 0.1
-done"""
+        return (
+            shell_script("hosts/changes/member_retries.sh")
+            + f"transient_member_errors=({shlex.join(errors)})\n"
+            + f"retry_member_change {int(self.seconds)} {command}"
+        )
 
     def _members(self, facts: HostFacts, change: Callable[[tuple[Member, ...]], tuple[Member, ...]]) -> HostFacts:
         if facts.api.members is None:
@@ -94,26 +90,19 @@ class PromoteMember(MemberChange):
         return f"{self.listed()} | grep -q ', started, .*, false$'"
 
     def act(self) -> str:
-        return f"""{NAMES}id=$({self.listed()} | cut -d, -f1)
+        functions = NAMES + shell_script("hosts/changes/promote_member.sh")
+        urls = map(urlsplit, (*self.peer_urls, *self.client_urls))
+        addresses = shlex.join(f"{url.hostname}/{url.port}" for url in urls)
+        promote = f'promote_if_listening "$id" {addresses}'
+        return f"""{functions}id=$({self.listed()} | cut -d, -f1)
 [ -n "$id" ] || {{ echo "no member has the peer URL "{quote(",".join(self.peer_urls))} >&2; return 1; }}
-is_listening() {{
-  local at
-  for at in {" ".join(quote(f"{url.hostname}/{url.port}") for url in map(urlsplit, (*self.peer_urls, *self.client_urls)))}; do
-    dial 2 "${{at%/*}}" "${{at##*/}}" 2>/dev/null && return 0
-  done
-  return 1
-}}
-promote() {{
-  is_listening || {{ echo "the learner is not listening"; return 1; }}
-  ctl member promote "$id"
-}}
-{self.with_retries("promote", "is not listening", "in sync with leader")}"""
+{self.with_retries(promote, "is not listening", "in sync with leader")}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         def promoted(member: Member) -> Member:
             return replace(member, is_learner=False) if member.peer_urls == self.peer_urls else member
 
-        return self._members(facts, lambda members: tuple(promoted(m) for m in members))
+        return self._members(facts, lambda members: tuple(promoted(member) for member in members))
 
 
 @dataclass(frozen=True)
@@ -132,7 +121,7 @@ class RemoveMember(MemberChange):
         return self.with_retries(f"ctl member remove {self.id:x}")
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return self._members(facts, lambda members: tuple(m for m in members if m.id != self.id))
+        return self._members(facts, lambda members: tuple(member for member in members if member.id != self.id))
 
 
 @dataclass(frozen=True)
@@ -187,7 +176,9 @@ class UpdatePeerUrls(MemberChange):
     def after(self, facts: HostFacts) -> HostFacts:
         return self._members(
             facts,
-            lambda members: tuple(replace(m, peer_urls=self.peer_urls) if m.id == self.id else m for m in members),
+            lambda members: tuple(
+                replace(member, peer_urls=self.peer_urls) if member.id == self.id else member for member in members
+            ),
         )
 
 

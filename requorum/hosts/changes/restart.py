@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, field, replace
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.service import api_from_data, started
 from requorum.hosts.changes.start_log import WATCH_LOG
@@ -63,6 +64,8 @@ class KillHung(ScriptChange):
         return f"kill -KILL {self.pid} (etcd is hung)"
 
     def test(self) -> str:
+        # There is nothing to kill if the process is gone, is a zombie, or has another start time (field 19 after its name).
+        # An answer counts only before the kill. After it, the change must wait until the process has exited.
         return f"""local stat
 {{ read -r stat < /proc/{self.pid}/stat; }} 2>/dev/null || return 0
 read -ra stat <<< "${{stat##*) }}"
@@ -97,15 +100,12 @@ class AwaitMember(ScriptChange):
         return f"{IS_RUNNING}\netcd_lives {_STABLE_SECONDS}"
 
     def act(self) -> str:
-        return f"""{WATCH_LOG}log_since={self.since} seen=$SECONDS end=$((SECONDS + {int(self.patience)}))
-until holds; do
-  ! etcd_lives {_STABLE_SECONDS} || seen=$SECONDS
-  if keeps_failing || [ $((SECONDS - seen)) -gt {_GONE_SECONDS} ]; then
-    show_failure; echo {quote(EXITED)} >&2; exit 1
-  fi
-  [ $SECONDS -lt $end ] || {{ show_failure; return 1; }}
-  sleep 0.2
-done"""
+        return (
+            WATCH_LOG
+            + assign(log_since=self.since)
+            + shell_script("hosts/changes/await_member.sh")
+            + call("await_started_member", int(self.patience), _STABLE_SECONDS, _GONE_SECONDS, EXITED)
+        )
 
     @property
     def seconds(self) -> float:

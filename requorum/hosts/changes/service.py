@@ -6,10 +6,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import ClassVar
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.etcd.storage.membership import voter_ids_of
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange, define, quote
 from requorum.hosts.changes.config import force_only_once
 from requorum.hosts.changes.image_pulls import WITHOUT_PULLS
 from requorum.hosts.changes.start_log import WATCH_LOG
@@ -31,27 +32,8 @@ _STALLED = 75
 DROP_INS = "/run/systemd/system"
 """The directory for drop-ins that a reboot removes."""
 
-CLOSE_STALLED = r"""
-close_stalled() {  # closes each of the member's connections with a retransmission that is still unacknowledged
-  local state received sent from to rest
-  while read -r state received sent from to rest; do
-    [[ $rest =~ '"etcd",'(pid=)?([0-9]+) ]] && is_own_etcd "/proc/${BASH_REMATCH[2]}" || continue
-    case $rest in
-      *'"etcd"'*'timer:(on,'*',0)'*)
-        # A new dial to a peer that has stalled before would cost another second.
-        case "$state${stalled_peers-} " in
-          SYN-SENT*" ${to%:*} "*) ss -Ktn src "$from" dst "$to" >/dev/null 2>&1;;
-        esac;;
-      *'"etcd"'*'timer:(on,'*)
-        stalled_peers="${stalled_peers-} ${to%:*}"
-        # ss lists what it closed. Unanswered dials (SYN-SENT) recur, so are not reported.
-        ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] &&
-          echo "closed stalled connection: $from $to";;
-    esac
-  done < <(ss -tnpo 2>/dev/null | grep -F 'timer:(on,')
-}
-"""
-"""Shell: needs `is_own_etcd`. Without ss, or Linux 4.5 with INET_DIAG_DESTROY, it does nothing, and etcd gets killed."""
+CLOSE_STALLED = shell_script("hosts/changes/close_stalled.sh")
+"""Shell: `close_stalled` closes the member's connections to dead peers. Needs `is_own_etcd`."""
 
 
 SERVES = """
@@ -70,25 +52,15 @@ def _adjust_start(unit: str, seconds: int = 0, *, keeps_image: bool) -> str:
     """Return shell that overrides the unit while the script runs.
 
     It raises the start timeout to `seconds`, so that systemd does not restart etcd, and with `keeps_image` suppresses pulls.
-    The commands of a forced start go into that start's own drop-in, so that they cannot outlast it.
     """
-    path, forced = f"{DROP_INS}/{unit}.d/zz-requorum-start.conf", last_drop_in(unit)
     timeout = f"TimeoutStartSec={seconds}" if seconds > _SYSTEMD_SECONDS else ""
     if not timeout and not keeps_image:
         return ""
-    return f"""{WITHOUT_PULLS if keeps_image else ""}\
-restore_unit() {{ rm -f {path}; rmdir "$(dirname {path})" 2>/dev/null; systemctl daemon-reload; }}
-override() {{ [ -z "$2" ] || {{ mkdir -p "${{1%/*}}" && (umask 077; printf '[Service]\\n%s\\n' "$2" >> "$1"); }}; }}
-[ ! -e {path} ] || restore_unit  # left by a script that was killed
-commands={f"$(without_pulls {unit}) || return 1" if keeps_image else ""}
-if [ -n "{timeout}$commands" ]; then
-  trap restore_unit EXIT
-  trap 'exit 1' HUP INT TERM
-  [ -z "$commands" ] || echo "This start does not pull an image that the host already has."
-  if [ -e {forced} ]; then override {forced} "$commands"; else override {path} "$commands"; fi &&
-    override {path} "{timeout}" && systemctl daemon-reload || return 1
-fi
-"""
+    script = shell_script("hosts/changes/unit_override.sh")
+    if keeps_image:
+        script += WITHOUT_PULLS
+    script += assign(start_drop_in=f"{DROP_INS}/{unit}.d/zz-requorum-start.conf")
+    return script + call("override_unit", unit, timeout, keeps_image, last_drop_in(unit)) + " || return 1\n"
 
 
 @dataclass(frozen=True)
@@ -134,25 +106,12 @@ class Start(ScriptChange):
     def exit_if_stalled(self, has_failed: str = "false") -> str:
         """Return the shell code that follows etcd's launch. It leaves any other outcome to the start's own wait.
 
-        etcd stores the received database as `*.snap.db`, writes `*.snap`, syncs its WAL, and only then renames the database.
+        `has_failed` is a shell condition that shows that the launch has failed.
         """
         if self.if_stalled is None:
             return ""
-        snap_dir = quote(self.if_stalled.snap_dir)
-        return f"""{SERVES}exists() {{ [ -e "$1" ]; }}
-is_stalled() {{
-  local serves_in=0.5s end=$((SECONDS + {_SNAPSHOT_SECONDS}))
-  until exists {snap_dir}/*.snap && ! exists {snap_dir}/*.snap.db; do
-    if holds || {has_failed} || [ $SECONDS -ge $end ]; then return 1; fi
-    sleep 0.05
-  done
-  etcd_lives && ! serves
-}}
-if is_stalled; then
-  echo "The learner has stored a Raft snapshot but does not serve. Restarting it to skip etcd's publish timeout."
-  exit {_STALLED}
-fi
-"""
+        functions = SERVES + shell_script("hosts/changes/stalled_learner.sh") + define("has_learner_failed", has_failed)
+        return functions + call("exit_if_learner_stalls", self.if_stalled.snap_dir, _SNAPSHOT_SECONDS, _STALLED) + "\n"
 
     @property
     def periods(self) -> int:
@@ -163,16 +122,8 @@ fi
         """Return the shell function `is_receiving`, which succeeds if the wait is to start over."""
         if not self.receives_in:
             return "is_receiving() { return 1; }\n"
-        return f"""largest() {{  # etcd receives a snapshot under one name, and renames it twice
-  {{ echo 0; find -H {quote(self.receives_in)} -maxdepth 1 -type f -printf '%s\\n' 2>/dev/null; }} | sort -n | tail -n 1
-}}
-arrived=$(largest) period=1
-is_receiving() {{
-  local before=$arrived
-  arrived=$(largest)
-  [ $((arrived - before)) -gt {1 << 20} ] && [ $((++period)) -le {self.periods} ]
-}}
-"""
+        variables = assign(receiving_dir=self.receives_in, receiving_max_periods=self.periods)
+        return variables + shell_script("hosts/changes/receiving.sh")
 
 
 @dataclass(frozen=True)
@@ -231,32 +182,15 @@ esac
 ! etcd_lives"""
 
     def act(self) -> str:
-        patience, seconds = int(self.patience), int(self.seconds)
-        kill = (
-            f"{self.engine} kill {quote(self.container)}" if self.container else f"systemctl kill -s KILL {self.unit}"
+        kill = ["systemctl", "kill", "-s", "KILL", self.unit]
+        if self.container:
+            kill = [self.engine, "kill", self.container]
+        return (
+            CLOSE_STALLED
+            + shell_script("hosts/changes/unit_stop.sh")
+            + assign(stopping_unit=self.unit)
+            + call("stop_etcd_unit", int(self.patience), int(self.seconds), *kill)
         )
-        return f"""{CLOSE_STALLED}
-found() {{
-  systemctl show {self.unit} -p ActiveState -p SubState
-  for comm in $(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null); do
-    echo "process ${{comm//[!0-9]/}}: $(grep ^State: "${{comm%comm}}status" 2>&1)"
-  done
-}}
-systemctl stop --no-block {self.unit} || return 1
-begun=$SECONDS killed=
-until holds; do
-  if [ -z "$killed" ] && [ $((SECONDS - begun)) -gt {patience} ]; then
-    echo "etcd is still running {patience} s after SIGTERM. Sending SIGKILL."
-    {kill}
-    killed=yes
-  elif [ $((SECONDS - begun)) -gt {seconds} ]; then
-    echo "{self.unit} or an etcd process is still running {seconds} s after SIGTERM:" $(found) >&2
-    echo "State D means that a disk is not responding. Stop an etcd outside the unit by hand." >&2
-    return 1
-  fi
-  close_stalled
-  sleep 0.05
-done"""
 
     @property
     def seconds(self) -> float:
@@ -296,29 +230,18 @@ class StartEtcd(Start):
         return f"{SERVES}{active} && serves" if self.poll else active
 
     def act(self) -> str:
-        return self._launch() + self._wait_until_ready() + self._remove_force_and_fence()
-
-    def _launch(self) -> str:
-        adjust = _adjust_start(self.unit, int(self.seconds), keeps_image=self.keeps_image)
-        return f"""{self.define_is_receiving()}{adjust}{WATCH_LOG}systemctl reset-failed {self.unit} 2>/dev/null
-systemctl start --no-block {self.unit} || return 1
-"""
-
-    def _wait_until_ready(self) -> str:
-        """Return shell code that ends the action unless etcd becomes ready. `holds` sets `$state` (see `test`)."""
-        seconds, has_failed = int(self.patience), '[ "$state" = ActiveState=failed ]'
-        return f"""end=$((SECONDS + {seconds}))
-is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
-{self.exit_if_stalled(has_failed)}\
-# Join the start job, so that systemd reports its end without polling. The result is checked below.
-timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
-until holds; do
-  if {has_failed} || keeps_failing || is_late; then
-    show_failure
-    return 1
-  fi
-  sleep 0.1
-done"""
+        patience = int(self.patience)
+        return (
+            shell_script("hosts/changes/unit_start.sh")
+            + assign(starting_unit=self.unit, unit_start_seconds=patience)
+            + self.define_is_receiving()
+            + _adjust_start(self.unit, int(self.seconds), keeps_image=self.keeps_image)
+            + WATCH_LOG
+            + "launch_etcd_unit || return 1\n"
+            + self.exit_if_stalled("has_unit_failed")
+            + f"await_etcd_unit {min(patience, _JOB_SECONDS)} || return 1"
+            + self._remove_force_and_fence()
+        )
 
     def _remove_force_and_fence(self) -> str:
         """Return shell code that removes the flag from etcd.conf, then the files of the forced start and the fence."""
@@ -326,11 +249,7 @@ done"""
         unforce_settings = force_only_once(self.host) if self.poll else ""  # OpenShift's container has it in etcd.conf
         return f"""{unforce_settings}
 rm -rf {last_drop_in(self.unit)} {COPIES} || return 1
-left=$(ls -d {ENVIRONMENT} {runtime.force} {runtime.guard} {runtime.fence} 2>/dev/null)
-[ -z "$left" ] || {{  # sync, so that a power loss cannot bring the fence back
-  rm -f $left && sync $(dirname $left)
-  rmdir $(dirname $left) 2>/dev/null  # only if it is now empty
-  systemctl daemon-reload; }}"""
+{call("remove_force_and_fence_files", ENVIRONMENT, runtime.force, runtime.guard, runtime.fence)}"""
 
     @property
     def seconds(self) -> float:
@@ -442,10 +361,11 @@ def started(facts: HostFacts) -> HostFacts:
 
 def _starts_alone(facts: HostFacts) -> bool:
     """Return whether etcd starts as a one-member cluster: it is forced, or its data lists no other voter."""
-    voters = voter_ids_of(facts.data.members if facts.data else ())
-    return facts.unit.forced or (
-        facts.api.members is None and facts.data is not None and voters == {facts.data.node_id}
-    )
+    if facts.unit.forced:
+        return True
+    if facts.api.members is not None:
+        return False  # The simulation already has a member list, which the data on disk must not replace.
+    return facts.data is not None and voter_ids_of(facts.data.members) == {facts.data.node_id}
 
 
 def api_from_data(facts: HostFacts, *, alone: bool) -> Api:

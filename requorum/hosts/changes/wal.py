@@ -6,11 +6,12 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
+from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
 from requorum.hosts.changes import sandbox
-from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
+from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, define, quote
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.machine.system import COMMITTED, RAN
@@ -19,6 +20,9 @@ from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.remote import Remote
 from requorum.remote.watch import with_watch
 from requorum.run.change import ChangeFailedError, Shell, describe_failure
+
+_NAMES = assign(wal_committed_name=COMMITTED, wal_ran_suffix=RAN)
+_WRITTEN_SINCE = shell_script("hosts/changes/wal_written.sh") + _NAMES
 
 
 @dataclass(frozen=True)
@@ -91,34 +95,15 @@ class CommitWal(ScriptChange):
         return self.append.test(self.wal_dir)
 
     def act(self) -> str:
-        path, aside, saved = quote(f"{self.wal_dir}/{self.append.segment}"), quote(self.aside), quote(self._saved)
-        return f"""set -o pipefail
-{self.append.guard(self.wal_dir)}
-parent=$(dirname {aside})
-is_outdated() {{  # has etcd run since the originals were saved? A hard link to the segment is from an interrupted attempt
-  local saved found=1
-  ! grep -qxF "$(stat -c '%i %y' {path})" {aside}/{COMMITTED} 2>/dev/null || return 1
-  for saved in {aside}/*.wal.*[0-9]; do
-    [ -f "$saved" ] && ! [ "$saved" -ef {path} ] || continue
-    ! cmp -s "$saved" {path} || return 1
-    found=0
-  done
-  return "$found"
-}}
-! is_outdated || {{ mv -T {aside} {aside}{RAN}"$(date +%s%N)" && sync "$parent"; }} || return 1
-mkdir -p "$parent" {aside} && chown --reference={quote(self.wal_dir)} "$parent" {aside} &&
-  chmod 0700 "$parent" {aside} || return 1
-{LABELLED} && chcon --reference={quote(self.wal_dir)} "$parent" {aside}
-new={quote(self.wal_dir + "/requorum.tmp")}  # the same file system, and a name that etcd does not read
-rm -f "$new" && cp -a --reflink=auto --sparse=always {path} "$new" || {{ rm -f "$new"; return 1; }}
-if {LABELLED} && [ "$(stat -c %C {path})" != "$(stat -c %C "$new")" ]; then
-  chcon --reference={path} "$new" || {{ rm -f "$new"; return 1; }}
-fi
-{self.append.to('"$new"')} && sync "$new" || {{ rm -f "$new"; return 1; }}
-[ {path} -ef {saved} ] || {{ rm -f {saved}.part && {{ ln {path} {saved}.part || cp -a {path} {saved}.part; }} &&
-  sync {saved}.part && mv -fT {saved}.part {saved}; }} && sync {aside} || {{ rm -f "$new" {saved}.part; return 1; }}
-stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside} &&
-  mv -fT "$new" {path} && sync {quote(self.wal_dir)}"""
+        segment = f"{self.wal_dir}/{self.append.segment}"
+        return (
+            f"set -o pipefail\n{self.append.guard(self.wal_dir)}\n"
+            + HAS_LABELS
+            + shell_script("hosts/changes/wal_commit.sh")
+            + _NAMES
+            + define("append_record", self.append.to('"$1"'))
+            + call("commit_wal", self.wal_dir, segment, self.aside, self._saved)
+        )
 
     seconds = 120
     """Allow for a segment of several hundred megabytes on a slow disk."""
@@ -154,19 +139,24 @@ class VerifyOnCopy(ScriptChange):
         ask = sandbox.ALL_KEYS
         if isinstance(self.prediction, PendingWrites):
             ask = sandbox.changes_since(self.prediction.db.revision)
-        return f"""set -o pipefail
-queries=$(cat) || return 1
-{self.append.guard(self.wal_dir)}
-{sandbox.SAME}
-{sandbox.STOP}
-{sandbox.INSIDE}
-{ask}
-{sandbox.prepare(quote(self.scratch), data, self.version, self.loading)}
-{sandbox.copy(f"{data}/member/snap", wal)}
-{self.append.to(f'"$scratch/data/member/wal/{self.append.segment}"')} || return 1
-{{ [ -z "$queries" ] || echo "$queries"; }} > "$scratch/queries" || return 1
-{sandbox.answer(tls_if='[ -z "$etcd_login" ]' if needs_login else "false", syncs=False)}
-cat "$scratch/answer" | {PACKED}"""
+        # Without a password, only a certificate gives access to a copy that has authentication enabled.
+        tls_if = '[ -z "$etcd_login" ]' if needs_login else "false"
+        copied_segment = f'"$scratch"/data/member/wal/{quote(self.append.segment)}'
+        steps = [
+            "set -o pipefail",
+            # The input is read first, so that no other command can consume it.
+            "queries=$(cat) || return 1",
+            self.append.guard(self.wal_dir),
+            sandbox.SAME + sandbox.STOP + sandbox.INSIDE + ask,
+            sandbox.prepare(quote(self.scratch), data, self.version, self.loading),
+            sandbox.copy(f"{data}/member/snap", wal),
+            f"{self.append.to(copied_segment)} || return 1",
+            # An empty line would be taken for a query.
+            '{ [ -z "$queries" ] || echo "$queries"; } > "$scratch/queries" || return 1',
+            sandbox.answer(tls_if=tls_if, syncs=False),
+            f'cat "$scratch/answer" | {PACKED}',
+        ]
+        return "\n".join(steps)
 
     @property
     def seconds(self) -> float:
@@ -201,33 +191,9 @@ cat "$scratch/answer" | {PACKED}"""
         return True
 
 
-_WRITTEN_SINCE = f"""
-written_since() {{  # list the segments in $1 that etcd has written to since a record was appended; originals are in $2
-  local saved segment
-  for saved in "$2"/*.wal.*[0-9]; do
-    [ -f "$saved" ] || continue
-    segment=$1/${{saved##*/}} segment=${{segment%.*}}
-    [ -f "$segment" ] || {{ echo "${{segment##*/}} (missing)"; continue; }}
-    cmp -s "$saved" "$segment" || grep -qxF "$(stat -c '%i %y' "$segment")" "$2/{COMMITTED}" 2>/dev/null ||
-      echo "${{segment##*/}}"
-  done
-}}
-"""
-"""Defines the shell function `written_since WAL_DIR ORIGINALS`.
-
-A WAL that etcd has run on must not be restored: the member would forget what it has acknowledged, and its database may
-contain the committed entries. etcd zeroes the end of the newest segment at every start, so the modification time reveals a
-start even if no record was added.
-"""
-
-
 def wal_written_since(wal_dir: str, aside: str) -> str:
     """Return a script that lists the segments that can no longer be restored, including those `CommitWal` found outdated."""
-    return f"""{_WRITTEN_SINCE}
-written_since {quote(wal_dir)} {quote(aside)}
-for saved in {quote(aside)}{RAN}*/*.wal.*[0-9]; do
-  [ ! -f "$saved" ] || {{ saved=${{saved##*/}}; echo "${{saved%.*}}"; }}
-done"""
+    return _WRITTEN_SINCE + call("written_since", wal_dir, aside) + "\n" + call("list_outdated_segments", aside)
 
 
 @dataclass(frozen=True)
@@ -245,31 +211,8 @@ class RestoreWal(ScriptChange):
         return f"[ ! -d {quote(self.aside)} ]"
 
     def act(self) -> str:
-        wal_dir, aside = quote(self.wal_dir), quote(self.aside)
-        return f"""{IS_RUNNING}{_WRITTEN_SINCE}
-new={quote(self.wal_dir + "/requorum.tmp")}  # a name that etcd does not read
-since=$(written_since {wal_dir} {aside}) || return 1
-is_oldest() {{  # succeeds if $1 is the shortest original of its segment, the one without any appended record
-  local other
-  for other in "${{1%.*}}".*[0-9]; do [ "${{other##*.}}" -ge "${{1##*.}}" ] || return 1; done
-}}
-[ -z "$since" ] || {{ echo "etcd has written to these WAL segments since they were committed: $since" >&2; return 1; }}
-for saved in {aside}/*.wal.*[0-9]; do  # drop later originals first, so that a kill cannot leave only one of those
-  [ ! -f "$saved" ] || is_oldest "$saved" || etcd_lives || rm -f "$saved" || return 1
-done
-for saved in {aside}/*.wal.*[0-9]; do
-  [ -f "$saved" ] || continue
-  segment={wal_dir}/${{saved##*/}} segment=${{segment%.*}}
-  if ! [ "$saved" -ef "$segment" ]; then
-    ! etcd_lives || {{ echo "etcd is running, so its WAL was not changed" >&2; return 1; }}
-    # If the WAL is on another file system, a plain `mv` would delete the segment before copying the original.
-    rm -f "$new" && {{ ln "$saved" "$new" 2>/dev/null || cp -a --sparse=always "$saved" "$new"; }} && sync "$new" &&
-      mv -fT "$new" "$segment" && sync {wal_dir} || {{ rm -f "$new"; return 1; }}
-  fi
-  rm -f "$saved" || return 1
-done
-rm -f {aside}/{COMMITTED} {aside}/*.part "$new"
-rmdir {aside} && {{ rmdir "$(dirname {aside})" 2>/dev/null; return 0; }}"""
+        functions = IS_RUNNING + _WRITTEN_SINCE + shell_script("hosts/changes/wal_restore.sh")
+        return functions + call("restore_wal", self.wal_dir, self.aside)
 
     seconds = 120
     """Allow for a segment of several hundred megabytes on a slow disk."""

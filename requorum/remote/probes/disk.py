@@ -6,23 +6,15 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.common.shell import shell_script
+
 MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
 MIN_FREE_INODES = 32
 """Enough for a member's files, and for the directories that receive its old data."""
 FULL_DISK_ERRORS = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
 
-MEASURE = r"""
-measure() {  # The device and the mount point may contain spaces, so the columns are counted from the percentage.
-  local at=$1 report sizes=' ([0-9]+) +[0-9]+ +(-?[0-9]+) +([0-9]+%|-) '
-  missing=0
-  while [ ! -d "$at" ]; do at=$(dirname "$at") missing=$((missing + 1)); done
-  report=$(df -Pk "$at") && [[ $report =~ $sizes ]] || return 1
-  total=$((BASH_REMATCH[1] * 1024)) free=$((BASH_REMATCH[2] * 1024))
-  inodes=$(stat -f -c '%c %d' "$at") || return 1
-  memory=$(($(awk '$1 == "MemAvailable:" {kib = $2} END {print kib == "" ? -1 : kib}' /proc/meminfo) * 1024))
-}
-"""
+MEASURE = shell_script("remote/probes/disk.sh")
 """Shell: `measure DIRECTORY` sets the bytes `total` and `free` of its disk, and the available `memory` (negative if unknown).
 
 It sets `inodes` to two numbers: the total and the free ones.

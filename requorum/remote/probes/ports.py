@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from requorum.common.shell import shell_script
 from requorum.remote.probes.names import NAMES
 
 SECONDS = 2
@@ -41,23 +42,8 @@ cat {process}/net/tcp {process}/net/tcp6 2>/dev/null |
 
 PORTS_COMMAND = ports_command()
 
-OTHER_PORTS = f"""
-other_ports() {{  # prints the listening ports, or nothing if etcd is running before or after they are read
-  local ports deadline=$((SECONDS + 6))
-  until etcd_lives; do
-    ports=$({PORTS_COMMAND.strip()})
-    ! etcd_lives || return 0
-    [[ -n $etcd_published && $ports =~ $etcd_published && $SECONDS -lt $deadline ]] || {{ echo "$ports"; return; }}
-    sleep 0.05
-  done
-}}
-"""
-"""Shell: `other_ports` prints the ports for `parse_ports`, without those of a crash-looping etcd. Needs `etcd_lives`.
-
-A container engine opens a published port before etcd starts, and closes it after etcd exits. Such a port counts as
-another process's only if it stays open without etcd until the deadline, which is five to six seconds away.
-`etcd_published` is a regular expression that matches the member's published ports in hexadecimal.
-"""
+OTHER_PORTS = shell_script("remote/probes/ports.sh") + f"print_host_ports() {{{PORTS_COMMAND}}}\n"
+"""Shell: `other_ports` prints the ports for `parse_ports`, without those of a crash-looping etcd. Needs `etcd_lives`."""
 
 
 def parse_ports(output: str) -> frozenset[int]:
