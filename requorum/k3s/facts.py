@@ -194,6 +194,7 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
     # Current versions serve the JSON gateway on a port of its own.
     client_urls = values.get("listen-client-http-urls") or values.get("listen-client-urls", "")
     local_urls = [url for url in client_urls.split(",") if url and host_of(url) in THIS_MACHINE]
+    # The other servers probe the peer URL, so one on loopback is of no use.
     peer_urls = [
         url for url in values.get("listen-peer-urls", "").split(",") if url and host_of(url) not in THIS_MACHINE
     ]
@@ -204,6 +205,7 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
         version=values.get("version", ""),
         unit_state=state,
         is_running=state not in ("inactive", "failed") or "open" in lists,
+        # A unit in a restart loop may be seen between two processes, so the survey waits for that too.
         is_starting=is_young or state in ("restarting", "deactivating"),
         addresses=tuple(lists.get("address", ())),
         entries=frozenset(lists.get("entry", ())),
@@ -285,6 +287,7 @@ def _identify_cluster(server: Server) -> tuple[int, ...]:
 def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Server:
     """Add the checksum of a serving member's keys, or the crash of one that does not answer."""
     directory = server.settings.server_dir
+    # Only a member that has data and gives no answer may have crashed on it. After an `error`, it may be serving.
     if server.has_data and server.api.status is None and not server.api.error:
         command = server_command("find_crash", directory, server.settings.unit, CRASH_LINES)
         return replace(server, crash=parse_crash(remote.run(command).stdout))
@@ -294,6 +297,7 @@ def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Serv
     if len(peers) == 1:  # There is no other member to compare it with.
         return server
     # Clients keep writing, so the checksums are comparable only at one common revision.
+    # The highest one also shows a member that lacks writes: `sum_keys` gives it a checksum of its own.
     revision = max(peer.revision for peer in peers)
     result = remote.run(harmless(server_command("sum_keys", directory, server.gateway, str(revision))), seconds=70)
     if result.exit:

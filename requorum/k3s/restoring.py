@@ -99,8 +99,9 @@ def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
 
 def _has_other_writes(history: History, given: Given, relations: Histories) -> bool:
     """Return whether the servers' data of one history has writes that the snapshot lacks."""
-    # Another history is lost whatever its revision is. A bumped snapshot has been rewritten, so it is judged only by
-    # the comparisons below.
+    # Another history is lost whatever its revision is. A bumped snapshot is exempt, as the one that the plan has
+    # salvaged from these servers is bumped. Nothing verifies that origin, so only the comparisons below can reject
+    # a bumped snapshot of another history.
     if not given.is_bumped and relations.relation(given.inspection, history.newest) is Relation.DIFFERENT:
         return True
     if _find_last_revision(history) > given.unbumped_revision:

@@ -15,6 +15,8 @@ print_all_sandbox_keys() {
     while true; do
         printf '\nget --keys-only %s --rev=%s -- "%s\\x00" "\\x00"\n\n\n' \
             "$limit_option" "$revision" "$after" | request txn > page || return 1
+        # An empty page has no key to continue from. It is still printed, because `parse_pages`
+        # takes an output without a final page for a truncated one.
         if ! grep -q '"key":' page; then
             cat page
             return
@@ -39,6 +41,8 @@ print_last_key_in_hex() {
 }
 
 # Read the same keys again, and then whether more follow.
+# The first answer cannot show that, because its range ends at the last key. `parse_pages` needs
+# the second one to notice a missing page.
 reread_page_with_leases() {
     local options=$1 after=$2 last=$3
     {

@@ -92,12 +92,15 @@ isolate_sandbox() {
 
 exec_sandbox_etcd() {
     local force=--force-new-cluster seconds_to_stop=1 peer_url=http://127.0.0.1:2380
+    # A replay runs as a follower without a leader. If it were forced, it would let leases expire.
     [ -z "$stops_itself" ] || force=''
     # Data that is kept is forced only if the flags say so, and its clean stop must not be cut short.
     if [ -n "$kept_data" ]; then
         force=''
         seconds_to_stop=$limit
     fi
+    # The environment is cleared, because etcd would take any ETCD_ variable as a setting.
+    # ETCD_UNSUPPORTED_ARCH is kept, because etcd does not start without it on some processors.
     # shellcheck disable=SC2086  # `flags` has any number of words, and `force` may have none.
     exec setpriv --reuid "$uid" --regid "$gid" --clear-groups \
         env -i PATH="$PATH" \

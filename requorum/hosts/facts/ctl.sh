@@ -13,6 +13,7 @@ own_access() {
     choose_own_url
     # Without a CA for clients, trust the member's own certificate.
     ca=${etcd_trusted_ca_file:-$etcd_cert_file}
+    # A peer certificate is valid for client authentication, which the server's need not be.
     cert=$etcd_peer_cert_file
     key=$etcd_peer_key_file
     if [ -z "$cert" ]; then
@@ -69,6 +70,7 @@ ctl() {
     if [[ -n $etcd_auto_tls && $url == https:* ]]; then
         options+=(--insecure-transport=false --insecure-skip-tls-verify)
     fi
+    # A host that runs etcd in a container may have etcdctl only in the image.
     if ! type -P "$etcdctl" > /dev/null && ! etcdctl=$(tool etcdctl); then
         echo "etcdctl was found neither on the host nor in the image of a running etcd." >&2
         return 127

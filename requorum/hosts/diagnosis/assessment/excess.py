@@ -186,6 +186,8 @@ def has_continued_without(member: HostFacts, damaged: HostFacts) -> bool:
     data = member.data
     if data is None or data.is_damaged:
         return False  # Nothing reliable shows how far this member got.
+    # This member has committed entries of its own at every index that the damaged database has applied.
+    # An index of 0 means that the database is unreadable, which shows nothing.
     return 0 < stored_index(damaged) <= data.last_committed
 
 
@@ -223,7 +225,7 @@ def _find_writes_in_wal(fork: Fork | None, kept: Kept) -> Writes:
         return fork.committed  # The other entries never reached a majority, so no client was told that they succeeded.
     candidate = kept.candidate
     if candidate is None:
-        return fork.written
+        return fork.written  # This quorum has an emptied voter, so it may lack even acknowledged writes.
     if not candidate.keep_tail:
         return fork.committed  # With `keep_tail: false`, the operator has chosen to discard uncommitted entries.
     if fork.last <= candidate.last:
@@ -331,6 +333,7 @@ def _describe_opposite_loss(facts: HostFacts, kept: Kept, fork: Fork | None, com
     shortfall = compare(facts, member) if compare else None
     if shortfall and shortfall.count:
         return describe_choice(facts.name, member.name, replace(shortfall.keys, doubt=shortfall.doubt))
+    # No keys could be counted, but a separate history or the WAL still shows that a salvage loses something.
     if is_unrelated or (fork and fork.other_writes.count):
         return f"- Keeping {facts.name} loses an unknown number of writes that only {member.name} has."
     return ""

@@ -248,7 +248,7 @@ def _group_undecided(
     together = []
     alone = []
     for facts in hosts:
-        # The data that this recovery has forced is the host's own from then on, even if it began as a copy.
+        # Once this recovery has begun to force the data, it counts as the host's own, even if it was a copy.
         if not facts.forced_by_marker:
             owners[facts.name] = find_owner(facts, reached, inventory)
         # Members that differ from each other cannot stand for a stopped one that the operator has chosen.

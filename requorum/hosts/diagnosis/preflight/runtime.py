@@ -23,7 +23,9 @@ def _check_runtime(facts: HostFacts, declared: str) -> list[Problem]:
         if not facts.has_data:
             return []  # It can only rejoin, and `check_host` reports the manifest before it does.
         if facts.processes:
-            return []  # etcd still runs. `check_host` reports the manifest if this host has to be changed.
+            # The pod may run from a manifest with another name, which is no reason to refuse a healthy cluster.
+            # `check_host` reports the manifest if this host has to be changed.
+            return []
         return list(facts.advisor.obstacles(facts))
     name = facts.advisor.name
     evidence = facts.advisor.evidence(facts)

@@ -100,7 +100,8 @@ def _would_start_differently(facts: HostFacts) -> bool:
         return True  # The run corrects the owner, the certificates and the address.
     if facts.is_disturbed:
         return True  # The run fences the copy, which makes even sound members fail.
-    # The failures may be those of a forced start, and the member is not simply started with that setting.
+    # The failures may be those of a forced start. Requorum removes its own setting, and `check_host` has the
+    # operator remove any other.
     return bool(facts.unit.forced or facts.unit.forces)
 
 

@@ -425,7 +425,7 @@ def member_list_unknown(hosts: Hosts) -> list[Problem]:
 
 
 def corrupt_alarm_on_disk(hosts: Hosts) -> list[Problem]:
-    """Refuse to continue with data that has the CORRUPT alarm, unless the operator has named it."""
+    """Refuse to continue with data that has the CORRUPT alarm, unless the operator has named a survivor."""
     if hosts.inventory.consent.allows(LossKind.CORRUPT_ALARM):
         return []
     # Only the data that would be kept counts. An older member may have an alarm that has been disarmed since.

@@ -66,6 +66,8 @@ try_place() (
 choose_tools_directory() {
     local path=$1 needed place reason reasons
     needed=$(tools_size)
+    # Callers run the programs through this path in any case, so a link would make it no safer.
+    # Only the other places are therefore checked for who else can change them.
     place=$(nearest_directory "${path%/*}")
     if reason=$(try_place "$place" "$needed"); then
         echo "$path"
@@ -73,6 +75,7 @@ choose_tools_directory() {
     fi
     reasons="$place: $reason"
     for place in "${other_places[@]}"; do
+        # Skip a place that this host lacks. `is_protected` has to see the real parents.
         place=$(readlink -e "$place") || continue
         if ! is_protected "$place"; then
             reason="users other than root can change it"
@@ -104,7 +107,9 @@ create_tools_directory() {
     mkdir -p "${path%/*}" || return 1
     if [ "$place" != "$path" ]; then
         ln -sT "$place" "$path" || return 1
+        # After a power failure, the directory must not exist without the link that leads to it.
         sync "${path%/*}" || return 1
+        # A leftover directory whose link is gone would make mkdir fail.
         rm -rf --one-file-system -- "$place" || return 1
     fi
     mkdir -m 0755 "$place"

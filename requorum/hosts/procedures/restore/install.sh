@@ -32,6 +32,7 @@ move_restored_wal() {
     # An interrupted abort may have left this partial copy of a segment.
     rm -rf "$member/wal/requorum.tmp" || return 1
     contents "$member/wal" -print0 | move_into "$wal_dir" || return 1
+    # The files were staged with the data directory's SELinux label. This one's may differ.
     if staging_has_labels; then
         chcon --reference="$wal_dir/." "$wal_dir"/*.wal
     fi
@@ -46,6 +47,7 @@ install_restored_data() {
         echo "etcd is running, so its data was not replaced" >&2
         return 1
     }
+    # An interrupted call may have renamed the directory already, and may have moved `member` too.
     if [ ! -d "$installed" ]; then
         begin_restored_installation "$data_dir" "$wal_dir" || return 1
     fi
@@ -58,6 +60,7 @@ install_restored_data() {
         echo "The restored data is gone from $data_dir. Remove $installed, and rerun." >&2
         return 1
     fi
+    # A restore always writes member/wal. That is removed only once all its files have been moved.
     if [[ -n $wal_dir && -d $data_dir/member/wal ]]; then
         move_restored_wal "$data_dir/member" "$wal_dir"
     fi

@@ -100,6 +100,7 @@ class Outcome:
         tree = self._history.trees[record.file]
         if record.position < tree.first:
             return True  # Only the root says that nothing precedes the first record, and a stale root would say so too.
+        # In a file that mixes pages of different transactions, an old page may hide the later change.
         return tree.is_stale
 
     def _has_ended_lease(self, record: Record) -> bool:
@@ -128,7 +129,7 @@ class Outcome:
                 self._list_absent(key, GUESSED)
             return
         source = version.source
-        if source is None:
+        if source is None:  # The key exists, but its value is lost.
             self._add_earlier(key)
             return
         if isinstance(source, Record) and source.is_compacted and source.revision == version.revision:
@@ -140,6 +141,7 @@ class Outcome:
         self._keep(key, version, reason)
         if not reason:
             self.from_wal += 1
+        # Its revision, or the number of the key's changes, is not known exactly.
         if version.max_error or not version.is_counted:
             self.estimated += 1
 
@@ -158,6 +160,7 @@ class Outcome:
     def _add_earlier(self, key: bytes) -> None:
         """Give a key whose last value is damaged the value before that, if the database still had it."""
         earlier = self._keys.earlier.get(key)
+        # A deletion has no value. A compacted record is a leftover, and other values may have followed it.
         if earlier is None or earlier.is_deletion or earlier.is_compacted:
             self._list_absent(key, LOST_VALUE)
         else:
@@ -225,6 +228,7 @@ def _encode_record(key: bytes, version: Version, value: bytes) -> bytes:
     if value:
         encoded += encode_field(5, value)
     if version.lease:
+        # A lease ID can be negative, and protobuf encodes that as an unsigned number.
         encoded += encode_field(6, version.lease % (1 << 64))
     return encoded
 
