@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import ExitStack
 from dataclasses import replace
 from types import SimpleNamespace
@@ -112,6 +113,26 @@ def test_a_server_that_crashes_on_its_data_replaces_only_its_own_member(facts):
     assert diagnosis.verdict is Verdict.DEGRADED
     assert not diagnosis.never_written
     assert [member.name for member in diagnosis.plan(Work).removals] == ["etcd-2"]
+
+
+@pytest.fixture
+def split(facts):
+    """The stopped etcd-2 has the data of another cluster."""
+    foreign = replace(facts.inspections["etcd-2"], cluster_id=0xBAD)
+    facts.inspections = facts.inspections | {"etcd-2": foreign}
+    return facts
+
+
+def test_the_choice_between_histories_says_which_one_serves(split):
+    with pytest.raises(RefusalError) as refusal:
+        split.diagnose()
+    summary = refusal.value.problems[-1].summary
+    assert re.search(r"etcd-0, etcd-1: revision \d+, serving", summary)
+    assert re.search(r"etcd-2: revision \d+, not serving", summary)
+
+
+def test_a_server_whose_history_is_discarded_rejoins(split):
+    assert split.diagnose(survivor="etcd-0", accept_loss=True).plan(Work).rejoins == ("etcd-2",)
 
 
 @pytest.mark.parametrize(

@@ -106,6 +106,11 @@ def test_a_member_that_cannot_be_asked_is_not_down_and_causes_no_rebuild(obstacl
     assert describe_replica(unasked, None)["etcd state"] == f"cannot ask ({obstacle.value})"
 
 
+def test_an_unknown_quorum_names_the_members_that_cannot_be_asked():
+    unasked = [absent(number, pod=pod(number), obstacle=Obstacle.UNKNOWN_URL) for number in (0, 1)]
+    assert "Requorum cannot ask etcd-0, etcd-1." in diagnose(survey(*unasked, crashing(2))).proof
+
+
 def test_it_is_not_restarted_beside_a_quorum():
     cluster = survey(serving(0), serving(1), absent(2, pod=pod(2), obstacle=Obstacle.EXEC))
     refusal(diagnose(cluster), "member-not-asked")

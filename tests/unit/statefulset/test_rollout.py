@@ -28,6 +28,11 @@ def test_without_an_old_pod_the_earlier_image_is_unknown():
     assert "set image" not in refusal(diagnose(cluster), "update-staged").remedy
 
 
+def test_a_missing_pod_does_not_hide_the_withheld_image_of_later_ones():
+    cluster = survey(absent(0), crashing(1), crashing(2), of=staged({"type": "OnDelete"}))
+    assert "keeps etcd-1, etcd-2 on" in refusal(diagnose(cluster), "update-staged").summary
+
+
 def test_a_member_above_the_partition_is_replaced():
     cluster = survey(serving(0), serving(1), crashing(2), of=staged(PARTITION))
     assert work_of(diagnose(cluster, {2: EMPTY})).replaced == ("etcd-2",)

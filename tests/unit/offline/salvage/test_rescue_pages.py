@@ -15,6 +15,7 @@ from tests.unit.offline.salvage.rescue_files import (
     PAGE,
     Image,
     image_of,
+    leaf_page,
     lease_item,
     record,
     records,
@@ -66,6 +67,14 @@ def test_ranges_include_both_ends():
 def test_only_well_formed_items_fit_a_bucket(bucket, sound, damaged):
     assert SHAPES[bucket](*sound)
     assert not any(SHAPES[bucket](*item) for item in damaged)
+
+
+def test_a_record_that_ends_with_its_page_is_sound(read):
+    overhead = len(leaf_page(0, [record(2, value=b"v" * 1000)])) - 1000
+    tree = read(image_of([record(2, value=b"v" * (PAGE - overhead))]))
+    [stored] = map(unpack, tree.records)
+    assert (stored.offset + stored.size) % PAGE == 0
+    assert stored.condition == SOUND
 
 
 @pytest.mark.parametrize(

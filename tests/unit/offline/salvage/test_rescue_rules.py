@@ -259,6 +259,12 @@ def test_a_revocation_is_certain_only_for_a_certain_key(rescue):
     assert b"k3" not in rescue(with_hole(), wal(deletion(b"k3"))).doubts
 
 
+@pytest.mark.parametrize(("requested", "stored"), [(90, 90), (0, 1)])
+def test_a_lease_from_the_wal_keeps_its_ttl_of_at_least_a_second(rescue, requested, stored):
+    leases = rescue(intact(lease=[]), wal(grant(7, requested))).buckets[b"lease"]
+    assert list(leases.values()) == [encode(7, stored)]
+
+
 def test_each_kind_of_loss_is_stated(rescue):
     assert rescue(with_hole(lease=LOST_PAGE), wal(put(b"k2"))).plan.losses == (
         "Writes of these revisions may be missing: 4.",
@@ -295,6 +301,14 @@ def test_the_pages_disprove_a_guess(rescue, place, key):
     entries.insert(place, put(key, lease=8))
     result = rescue(intact(), applied_wal(*entries))
     assert (result.plan.losses, list(result.values.values())) == ((), [b"old"] * 5)
+
+
+def test_an_uncertain_record_wins_against_a_guessed_put_that_left_no_record(rescue):
+    # The lost revision 3 may have changed k2. The put comes later, where the pages lack nothing.
+    image = image_of(records(2), records(3), records(4, 5, 6, 7, 8, 9)).without(3)
+    result = rescue(image, applied_wal(put(b"k2", b"new", lease=8), *puts(8, 9)))
+    assert result.values[b"k2"] == b"old"
+    assert b"k2" in result.doubts
 
 
 def test_a_guess_after_the_last_record_is_never_kept_without_a_warning(rescue):

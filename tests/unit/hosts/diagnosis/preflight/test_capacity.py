@@ -282,6 +282,11 @@ def test_a_snapshot_must_be_smaller_than_the_quota(size, codes):
     assert [problem.code for problem in check_room_for_snapshot(emptied(0), size, is_staged=True)] == codes
 
 
+def test_a_snapshot_above_the_quota_is_refused_with_both_sizes():
+    [problem] = check_room_for_snapshot(emptied(0), 3 * GIB, is_staged=True)
+    assert f"has {3 * GIB} bytes, and the quota on this host is {2 * GIB}." in problem.headline
+
+
 def test_the_advised_quota_is_set_where_the_member_reads_it():
     text = f"{units.YAML_TEXT}quota-backend-bytes: {GIB}\n"
     start = units.unit(f"ExecStart=/usr/bin/etcd --config-file {units.YAML}")

@@ -8,16 +8,18 @@ import pytest
 
 from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
 from requorum.hosts.diagnosis.preflight.stopped import EXITS
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.state.ending import Ending
-from requorum.hosts.procedures.registry import uncorrected
+from requorum.hosts.procedures.registry import means_of, uncorrected
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
     emptied,
     healthy,
+    inventory,
     leaderless,
     members,
     name,
@@ -25,6 +27,7 @@ from tests.unit.builders import (
     node,
     recovery_marker,
     stopped,
+    survey,
     unreachable,
 )
 from tests.unit.hosts.diagnosis.verdict.stopped_members import codes, diagnosed, run_for, start_marker, with_machine
@@ -54,6 +57,12 @@ def test_emptied_learner_is_replaced() -> None:
 def test_only_member_is_started() -> None:
     found = diagnosed(stopped(0, data(0, members(0))))
     assert (found.acts, found.to_start) == (True, names(0))
+
+
+def test_intact_majority_is_started_although_the_inventory_names_one_of_it_as_survivor() -> None:
+    hosts = (stopped(0), stopped(1), emptied(2))
+    diagnosis = diagnose(inventory(survivor=0), survey(*hosts), means=means_of(run_for(*hosts)))
+    assert (diagnosis.verdict, diagnosis.to_start) == (Verdict.RESTARTABLE, names(0, 1))
 
 
 @pytest.mark.parametrize("marker", [None, start_marker()], ids=["first run", "resumed"])
@@ -106,6 +115,7 @@ def test_binary_older_than_the_data_is_refused(written_by: str, is_refused: bool
     host = stopped(1, replace(own, db=replace(own.db, cluster_version=written_by)))
     for problems in (diagnosed(stopped(0), host, stopped(2)).problems, start_obstacles(host)):
         assert [problem.code for problem in problems] == ["etcd-older-than-data"] * is_refused
+        assert [problem.host for problem in problems] == [name(1)] * is_refused
         assert all("3.4.23" in one.summary and "Install etcd 3.5" in one.remedy for one in problems)
 
 

@@ -182,6 +182,13 @@ def test_an_old_ca_is_no_expired_client():
     assert describe_expired_clients("a", {"/old.crt": old_ca}, files(valid(0)), Clock("a", NOW, 0)) == []
 
 
+@pytest.mark.parametrize(("seconds_later", "is_expired"), [(0, False), (1, True)])
+def test_a_client_certificate_is_valid_in_its_last_second(seconds_later, is_expired):
+    [leaf] = certificates_of(certificate("leaf", days=2))
+    clock = Clock("a", leaf.not_valid_after_utc + timedelta(seconds=seconds_later), 0)
+    assert bool(describe_expired_clients("a", {"/client.crt": leaf}, files(valid(0)), clock)) == is_expired
+
+
 @pytest.mark.parametrize(
     ("second", "has_old_peer", "expected"),
     [(leaderless, False, True), (leaderless, True, False), (stopped, False, False)],
