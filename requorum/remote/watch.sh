@@ -13,7 +13,10 @@ rq_watch() {
     # The reporter is started as an orphan, so that a `wait` in the script ignores it.
     exec {rq_pipe}> >(
         exec > /dev/null 2>&1
+        # The script's own options must not end the reporter when a measurement fails.
         set +eu
+        # The input is named, because a background job may otherwise get /dev/null instead of the
+        # pipe.
         { rq_report_progress; } <&0 &
     )
     # A child that inherited the pipe would keep the reporter running.
@@ -37,6 +40,7 @@ rq_report_progress() {
         echo "requorum-progress $rq_now $rq_total $rq_title" >&"$rq_report"
         rq_last=$rq_now
     done
+    # Only a task whose progress was reported has to be ended.
     [ "$rq_last" = 0 ] || echo "requorum-progress end $rq_total $rq_title" >&"$rq_report"
 }
 

@@ -14,6 +14,7 @@ prepare_replaced_path() {
 # Rename a complete temporary file to `path`. After a failure, the caller removes that file.
 install_replacement() {
     local temporary=$1 mode_if_new=$2
+    # With the temporary file's owner, mode and label, etcd might no longer be able to read it.
     if [ -f "$path" ]; then
         chown --reference="$path" "$temporary" || return 1
         chmod --reference="$path" "$temporary" || return 1

@@ -67,6 +67,7 @@ copy_until_equal() {
 }
 
 forget_copy_attempt() {
+    # The previous attempt's flush must end before its files are removed.
     [ -z "$flush_pid" ] || wait "$flush_pid"
     flush_pid=''
     db_stamp=''

@@ -84,6 +84,7 @@ needs_copy_to_move() {
 move_across_file_systems() {
     local entry=$1 directory=$2
     local target=$directory/${entry##*/} new=$directory/requorum.tmp
+    # The target may be the copy of an interrupted move. The comparison below decides that.
     if [ ! -e "$target" ]; then
         rm -rf "$new" || return 1
         cp -a -T "$entry" "$new" || return 1

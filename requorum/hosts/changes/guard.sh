@@ -106,6 +106,7 @@ kill_member_process() {
             is_copied=yes
         fi
     elif ! is_noted_alive "$guard/trial"; then
+        # No trial has asked for this start, so its control group is noted in `unasked` below.
         read -rd '' groups < "$process/cgroup"
         groups=${groups//$'\n'/ }
     fi
@@ -129,6 +130,7 @@ guard_against() {
         if is_member_process "$process"; then
             kill_member_process "$process"
         elif [[ ${program##*/} == etcd* ]]; then
+            # It was frozen above, but is no member, and must not stay frozen.
             kill -CONT "${process#/proc/}"
         fi
     # The settings are read again, because the process may still have been starting the first time.
@@ -220,10 +222,12 @@ try_start() {
     note_process "$guard/trial" || return 1
     rm -rf "$guard"/{observed,misfit} || return 1
     mkdir -p "$guard/copy" || return 1
+    # The file also has the output of earlier starts, which must not be shown as this one's.
     size=$(stat -c %s "$tried_output" 2> /dev/null)
     start_trial "$tried_start" "$tried_stop" "$tried_output" || return 1
     starter=$!
     while [[ ! -d $guard/observed ]] && ((SECONDS < end)); do
+        # A start command may keep running, so `wait` would block unless it has ended.
         if [ -n "$starter" ] && ! kill -0 "$starter" 2> /dev/null; then
             # If the start command has failed, etcd gets only a moment more to appear.
             wait "$starter" || end=$((SECONDS + 3))

@@ -22,6 +22,7 @@ put_back_open_files() {
     fi
     freeze_etcd || return 1
     hold_open_files || return 1
+    # Without the database and at least one WAL segment, the copy could not replace the data.
     if [[ -z ${held[db]} || ${#held[@]} -lt 2 ]]; then
         echo "etcd has no database and WAL open" >&2
         return 1
@@ -64,6 +65,7 @@ hold_open_files() {
     while read -r fd path; do
         name=${path%' (deleted)'}
         name=${name##*/}
+        # Only one file can get this name in the copy, and nothing shows which is the right one.
         if [[ -n ${held[$name]} && ! ${held[$name]} -ef /proc/$frozen_pid/fd/$fd ]]; then
             echo "etcd has two files named $name open" >&2
             return 1

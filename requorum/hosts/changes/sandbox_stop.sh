@@ -10,6 +10,7 @@ stop() {
     while [ -n "$has_killed" ]; do
         has_killed=''
         while read -r path cwd; do
+            # The kernel adds "(deleted)" if the directory was removed while the process ran.
             [[ $cwd == "$scratch" || $cwd == "$scratch (deleted)" ]] || continue
             pid=${path#/proc/}
             pid=${pid%/cwd}

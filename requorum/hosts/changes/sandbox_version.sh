@@ -18,6 +18,7 @@ same_etcd() {
             echo "$path"
             return
         fi
+        # The message names each path only once.
         if [[ $rejected != *"$path,"* ]]; then
             rejected+="${rejected:+ and }$path, version ${version:-unknown}"
         fi

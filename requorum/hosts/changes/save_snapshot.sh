@@ -43,6 +43,7 @@ flush_growing_snapshot() {
         # The file may not exist at this moment. The block is then skipped without a message,
         # whereas a write error is shown through descriptor 3.
         {
+            # This writes nothing, and only flushes the open file, even if it has been renamed.
             dd of=/dev/stdin count=0 conv=notrunc,fdatasync status=none 2>&3 || return 1
         } 3>&2 2> /dev/null < snapshot.db.part
     done

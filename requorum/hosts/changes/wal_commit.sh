@@ -62,6 +62,7 @@ prepare_originals_directory() {
 
 build_new_segment() {
     rm -f "$new" && cp -a --reflink=auto --sparse=always "$segment" "$new" || return 1
+    # `cp -a` ignores a failure to copy the label, without which etcd may be denied the file.
     if has_selinux_labels && [ "$(stat -c %C "$segment")" != "$(stat -c %C "$new")" ]; then
         chcon --reference="$segment" "$new" || return 1
     fi

@@ -13,6 +13,7 @@ find_container_pid() {
     # This loop starts no program.
     for process in /proc/[0-9]*; do
         { read -r name < "$process/comm"; } 2> /dev/null || continue
+        # An etcd with the host's root directory is in no container.
         [[ $name == etcd && ! $process/root -ef / ]] || continue
         # Another container may run another etcd, so the data directory decides.
         if [[ $process/root$etcd_inner_data_dir -ef $etcd_data_dir ]]; then
@@ -22,6 +23,7 @@ find_container_pid() {
     done
     # The directory may have been moved or deleted, so Docker is asked. That would start a stopped one.
     systemctl is-active --quiet docker.service || return 1
+    # The last filter leaves out the containers of `docker compose run`, which are not the member.
     id=$(timeout -k 1 10 docker ps --quiet \
         -f "label=com.docker.compose.project=$etcd_compose_project" \
         -f "label=com.docker.compose.service=$etcd_compose_service" \

@@ -7,6 +7,7 @@ measure() {
     # The device and the mount point may contain spaces, so columns are counted from the percentage.
     local sizes=' ([0-9]+) +[0-9]+ +(-?[0-9]+) +([0-9]+%|-) '
     missing=0
+    # df fails on a directory that is yet to be created, so its nearest parent is measured.
     while [ ! -d "$directory" ]; do
         directory=$(dirname "$directory")
         missing=$((missing + 1))

@@ -7,6 +7,7 @@ for path; do
     [ -r "$path" ] || continue
     echo "file $path"
     inside=
+    # The file's last line may lack its newline.
     while read -r line || [ -n "$line" ]; do
         case $line in
             "-----BEGIN CERTIFICATE-----"*) inside=yes ;;

@@ -8,6 +8,7 @@ wal=$2
 # A directory that cannot be read must not be taken for an empty one.
 require_readable() {
     path=$1
+    # A path also looks missing if one of its parents cannot be entered.
     while [ ! -e "$path" ]; do
         path=$(dirname "$path")
     done
@@ -18,6 +19,7 @@ require_readable() {
 }
 
 member=$data/member
+# An interrupted run may already have moved the member's files aside.
 [ ! -d "$3/old/member" ] || member=$3/old/member
 [ ! -d "$4/old/wal" ] || wal=$4/old/wal
 wal=${wal:-$member/wal}
@@ -38,6 +40,7 @@ fi
 if command -v etcdutl > /dev/null; then
     echo etcdutl=yes
 fi
+# Bitnami's start script trusts these two files. A recorded removal makes it erase the data.
 if [ -f "$data/member_id" ]; then
     echo "member_id=$(head -c 64 "$data/member_id" | tr -cd 0-9a-f)"
 fi

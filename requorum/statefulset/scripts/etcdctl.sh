@@ -9,6 +9,7 @@ password=${ETCD_ROOT_PASSWORD:-}
 login=${login:-${password:+root:$password}}
 if [ -n "$login" ]; then
     export ETCDCTL_USER="$login"
+    # With a separate password, etcdctl would take the whole login for the user's name.
     unset ETCDCTL_PASSWORD
 fi
 
@@ -17,6 +18,7 @@ if [ -n "$line" ]; then
     # etcdctl reads the key several times, so a pipe is not enough. The file loses its name while it is still empty.
     directory=/dev/shm
     [ -w "$directory" ] || directory=${WORK:-/tmp}
+    # Without rm, the file could not lose its name, and would stay in the pod.
     if ! command -v rm > /dev/null || ! file=$(mktemp "$directory/requorum.XXXXXX"); then
         echo "the shell cannot pass the certificate on" >&2
         exit 1
@@ -29,5 +31,6 @@ if [ -n "$line" ]; then
     done
     export ETCDCTL_CERT=/proc/self/fd/3 ETCDCTL_KEY=/proc/self/fd/3
 fi
+# The pod's own endpoints could let another member answer.
 unset ETCDCTL_ENDPOINTS
 exec "$@"

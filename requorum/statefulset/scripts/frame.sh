@@ -33,6 +33,7 @@ while read -r first_word request; do
     echo "$marker" >&2
     printf '\n%s %s\n' "$marker" "$code"
     if [ "$code" != 0 ]; then
+        # Wait for the caller, so that the shell outlives the end marker.
         read -r _
         exit 0
     fi

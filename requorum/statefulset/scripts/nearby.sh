@@ -5,6 +5,7 @@
 own_snap=$(stat -Lc %d:%i "$1" 2> /dev/null)
 own_wal=$(stat -Lc %d:%i "$2" 2> /dev/null)
 shift 2
+# wal.tmp is a WAL that etcd has not finished creating.
 find "$@" -mindepth 1 -maxdepth 8 \( -name 'requorum-*' -o -name wal.tmp \) -prune \
     -o -type f -size +0 \( -path '*/snap*/db' -o -name '????????????????-????????????????.wal' \) -print 2> /dev/null |
     while IFS= read -r file; do

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Ask Patroni's nodes for their state. Print each node's number and its response in base64.
 # The first line of the input has a word NUMBER=URL for each node. The second has the command for bash, in base64.
+# The list of nodes is split into words, but the brackets of an IPv6 address must not act as a glob.
 set -f
 read -r nodes
 read -r for_bash
@@ -17,5 +18,6 @@ for node in $nodes; do
 done
 wait
 for node in $nodes; do
+    # wget prints only the body, and `parse_states` looks for it after the empty line that ends HTTP's headers.
     echo "${node%%=*} $(printf '\r\n\r\n' | cat - "$WORK/patroni-${node%%=*}" | base64 | tr -d '\n')"
 done

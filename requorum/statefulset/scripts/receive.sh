@@ -4,6 +4,7 @@
 # Usage: receive.sh FILE SIZE
 set -eu
 mkdir -p "$(dirname "$1")"
+# tee passes its input on even if it cannot write the file. The added word then spoils the checksum.
 sum=$(head -c "$2" | { tee "$1.part" || echo unwritten; } | sha256sum)
 echo "checksum?"
 read -r expected

@@ -7,4 +7,5 @@ trap 'rm -f "$snapshot"' EXIT
 head -c "$1" > "$snapshot"
 shift
 tool=$(command -v etcdutl || command -v etcdctl)
+# The environment is cleared, because etcdctl would take the pod's ETCDCTL_ variables as flags.
 env -i ETCDCTL_API=3 "$tool" snapshot restore "$snapshot" "$@"

@@ -49,6 +49,7 @@ send_block() {
 while [ $# -gt 0 ]; do
     for file in "$2"/db "$2"/*.snap.db "$2"/*.snap "$2"/*.wal "$2"/*.broken; do
         case ${file##*/} in
+            # etcd creates no such name, and a space or a line feed would break the announcement.
             -* | *[!A-Za-z0-9._-]*) ;;
             *) [ ! -f "$file" ] || send_file "$1/${file##*/}" "$file" ;;
         esac

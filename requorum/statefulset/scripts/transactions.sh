@@ -7,6 +7,7 @@ while read -r size && [ -n "$size" ]; do
     head -c "$size" | {
         "$@" 2>&1
         code=$?
+        # Whatever etcdctl has left unread must not be taken for the next size.
         cat > /dev/null
         printf '\nexit %s\n' "$code"
     }

@@ -29,6 +29,8 @@ hold_api_credential() {
 request() {
     local path=$1
     shift
+    # Neither a .curlrc (-q) nor a proxy may redirect the request. With --resolve, it reaches this
+    # host's own server under a name that the certificate has.
     curl -q -sS -A requorum --noproxy '*' --connect-timeout 3 --max-time "${PATIENCE:-10}" \
         "${api_credentials[@]}" --resolve "$api_name:$api_port:$api_address" \
         "https://$api_name:$api_port$path" "$@"

@@ -8,6 +8,7 @@
 print_master_facts() {
     local has_static_pods='' program
     print_master_units "$@"
+    # The restart script is needed only for static pods, because systemctl restarts a unit.
     for program in ${has_static_pods:+"$pod_restart_script"} oc curl ss; do
         # The installer uses /usr/local/bin, which sudo may leave out of PATH.
         if ! command -v "$program" > /dev/null && [ ! -x "/usr/local/bin/$program" ]; then

@@ -53,6 +53,7 @@ wait_for_new_master() {
     # A pod that was not running before is probably in a back-off already.
     [ -n "$old_listener" ] || start_seconds=5
     until is_new_master_working; do
+        # Only a static pod has a back-off, and one that listens is not in it.
         if [[ -z $new_listener && -z $has_ended_back_off && -d $master_pods ]] &&
             [ $((SECONDS - begun)) -ge "$start_seconds" ]; then
             has_ended_back_off=yes

@@ -6,6 +6,7 @@
 
 : "${oc_snapshot=}" "${oc_snapshot_seconds=}" "${oc_fallback_note=}"
 
+# The installer uses /usr/local/bin, which sudo may leave out of PATH.
 PATH=$PATH:/usr/local/bin
 
 # The arguments are the beginning of a command that runs oc.

@@ -46,6 +46,7 @@ is_deadlocked() {
     if error=$(ctl endpoint status 2>&1); then
         return 1
     fi
+    # An error about the connection does not show that etcd has received the request.
     [[ $error == *DeadlineExceeded* && $error != *connection* ]]
 }
 

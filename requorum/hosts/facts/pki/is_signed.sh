@@ -5,6 +5,7 @@
 # Set `verified` to openssl's output.
 is_signed() {
     local ca_file=$1 chain=$2 certificate
+    # Without -partial_chain, openssl would demand a root. etcd trusts any CA in the file.
     verified=$(openssl verify -partial_chain -CAfile "$ca_file" -untrusted "$chain" "$chain" 2>&1)
     # An expired CA may hide its renewed version, which is later in the file.
     if [[ $verified == *expired* ]]; then

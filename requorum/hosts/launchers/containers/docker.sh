@@ -49,6 +49,7 @@ docker_root() {
 # Print the containers of etcd's Compose service, newest first.
 # shellcheck disable=SC2120  # Other scripts pass further options of `docker ps`.
 service_ids() {
+    # The last filter leaves out the containers of `docker compose run`, which are not the member.
     ask_docker ps -aq --no-trunc \
         -f "label=$compose_label.project=$etcd_compose_project" \
         -f "label=$compose_label.service=$etcd_compose_service" \

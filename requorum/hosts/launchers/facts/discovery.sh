@@ -60,6 +60,7 @@ discover_deployment() {
     discover_usual_data
     if [ "$profile" = kubeadm ]; then
         print_file "$pod_manifest"
+        # If it is in neither place, `find_runtime` has found it where operators set it aside.
         [[ -f $pod_manifest || -f $pod_parked ]] || echo aside=yes
     fi
     if [ "$kind" = service ]; then

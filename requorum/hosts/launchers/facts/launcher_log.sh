@@ -11,6 +11,7 @@ exit_at_fence='member and proxy directories|/proxy(/\.touch)?: not a directory|v
 # Put its time before each of etcd's lines, which are JSON or text in the host's time zone.
 # A line without a time gets that of the previous line.
 add_times() {
+    # Requorum's scripts run with TZ set to UTC, which would hide the host's own zone.
     awk -v zone="$(env -u TZ date +%z)" '
         match($0, /"ts":"[^"]+/) {time = substr($0, RSTART + 6, RLENGTH - 6)}
         /^(raft)?20[0-9][0-9][-\/][0-9]+[-\/][0-9]+ [0-9]+:/ {
@@ -45,6 +46,7 @@ read_launcher_files() {
 read_launcher_log() {
     local count=$1 lines
     lines=$(read_launcher_files "$count")
+    # If the files have nothing and there is a unit, its whole journal can be read below.
     if [[ -n $lines || -z $etcd_unit ]]; then
         # The first 19 characters are the time, up to the second.
         {

@@ -53,6 +53,7 @@ ask_units() {
     for folder; do
         files+=("$folder"/*.service "$folder"/*.service.d/*.conf)
     done
+    # Without /dev/null, grep would read its standard input if no file matches the globs.
     answer units "$(grep -HsE "$pattern" "${files[@]}" /dev/null)"
 }
 

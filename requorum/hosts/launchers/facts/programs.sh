@@ -48,6 +48,7 @@ discover_processes() {
         [ -e "$comm" ] || continue
         echo "process=${process##*/} $group"
         etcd_groups+=" $group"
+        # This etcd may be in a snap or a chroot, where its paths need not lead to the host's files.
         if [[ ! $process/root -ef / && $process/ns/net -ef /proc/self/ns/net ]]; then
             echo "other_root=${process##*/}"
         fi

@@ -47,6 +47,7 @@ copy_through_engine() {
         # Podman always follows links.
         copy+=(-L)
     else
+        # Podman's configured policy could otherwise pull an image that the host already has.
         create+=(--pull=missing)
     fi
     trap '"$tools_engine" rm -fv "$tools_container" > /dev/null 2>&1' EXIT
@@ -66,6 +67,7 @@ copy_through_engine() {
 # If this fails because Docker is stopped, it sets `dormant_advice`.
 copy_from_image() {
     local image=$1 engine=$2
+    # A node of kubeadm usually has the image in containerd or CRI-O, and may have no Docker.
     if [ "$profile" = kubeadm ]; then
         with_image "$image" copy_from_root && return 0
         pull_image "$image" && with_image "$image" copy_from_root && return 0

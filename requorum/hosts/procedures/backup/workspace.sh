@@ -29,6 +29,7 @@ hold_workspace() {
     local parent=$1 name_prefix=$2 reply_prefix=$3
     local directory=$parent error
     workspace_new_parents=()
+    # Note the parents that do not exist yet, so that only those are removed afterwards.
     until [ -e "$directory" ]; do
         workspace_new_parents+=("$directory")
         directory=$(dirname "$directory")

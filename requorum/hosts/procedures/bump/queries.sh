@@ -25,6 +25,7 @@ is_refused_as_compacted() {
 
 # Make etcd record a compaction, which the bump overwrites. Revision 1 has no history to lose.
 record_compaction() {
+    # Without --physical, etcd would answer before it has recorded the end of the compaction.
     request compact --physical 1 2> refusal && return 0
     # The record of an earlier compaction will do.
     is_refused_as_compacted && return 0
@@ -79,6 +80,7 @@ describe_writes_and_compact() {
 verify_bumped_revision() {
     local bumped=$1
     local older=$((bumped - 1))
+    # Unlike -lt, this also refuses a revision that is not a number.
     if ! [ "$revision" -ge "$bumped" ]; then
         echo "its revision is $revision instead of $bumped" >&2
         return 1

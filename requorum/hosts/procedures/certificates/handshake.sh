@@ -13,12 +13,15 @@ request_peer_version() {
     # `2>&1` covers the whole substitution: an open stderr would keep SSH waiting for s_client.
     exec 3< <(
         exec 2>&1
+        # OpenSSL 1.0.2 ignores verification errors without -verify. With -partial_chain, a trusted
+        # certificate need not be a root, as in etcd.
         exec timeout "$handshake_seconds" openssl s_client "$@" \
             "-verify_$handshake_name_kind" "$handshake_name" \
             -verify_return_error -verify 8 -partial_chain \
             -CAfile <(printf '%s\n' "$trusted_pem") -quiet \
             < <(printf 'GET /version HTTP/1.0\r\n\r\n')
     )
+    # The brace ends etcd's JSON, so this does not wait for the connection to close.
     IFS= read -r -d '}' -t $((handshake_seconds + 1)) peer_response <&3
     # s_client does not always exit when its connection closes, so it is killed. The signal goes to
     # timeout's process group, because timeout alone can leave a just-started s_client behind.

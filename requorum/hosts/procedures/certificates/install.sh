@@ -15,6 +15,7 @@
 
 public_key_of() {
     local file=$1
+    # With the empty passphrase, openssl fails on an encrypted key instead of prompting.
     openssl pkey -in "$file" -passin pass: -pubout 2> /dev/null
 }
 
@@ -151,6 +152,7 @@ save_tls_targets() {
     local new=$targets_file.new
     # An abort must also roll back the files that an interrupted attempt has installed.
     if [ -e "$targets_file" ]; then
+        # The path begins at field 3. For a path that both files list, the new line is kept.
         sort -u -k 3 -o "$new" "$new" "$targets_file" || return 1
     fi
     sync "$new" || return 1

@@ -6,6 +6,7 @@ has_signing_request() {
     local stem=$1 config=$2 public_key
     [ "$(cat "$stem.cnf" 2> /dev/null)" = "$config" ] || return 1
     public_key=$(openssl pkey -in "$stem.key" -pubout 2> /dev/null) || return 1
+    # An empty key would match a missing or damaged request.
     [ -n "$public_key" ] || return 1
     [ "$public_key" = "$(openssl req -in "$stem.csr" -noout -pubkey 2> /dev/null)" ]
 }

@@ -104,6 +104,7 @@ sign_with_database() {
         return 1
     }
     # The installer's openssl.cnf reads the names from the variable SAN.
+    # Without -preserveDN, openssl would drop the parts of the subject that the CA's policy omits.
     SAN=$alternative_names openssl ca -name "$ca_name" -config "$work/config" \
         -extensions "$section" -batch -preserveDN \
         -in "$work/request" -out "$work/certificate" > "$work/output" 2>&1

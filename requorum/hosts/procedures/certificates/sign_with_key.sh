@@ -28,6 +28,7 @@ sign_with_key() {
         write_temporary_ca "$config" "$issuer" || exit
         printf %s "$request" > request || exit
         # With the empty passphrase, openssl fails on an encrypted key instead of prompting.
+        # The dates are as kubeadm sets them. The early start allows for a peer whose clock is behind.
         openssl ca -config config -cert issuer -keyfile "$key_path" -passin pass: \
             -batch -notext -preserveDN -days 365 \
             -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" \

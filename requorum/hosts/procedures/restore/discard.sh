@@ -14,6 +14,7 @@ uninstall_restored_data() {
             "Finish the restore." >&2
         return 1
     fi
+    # The installation has moved the WAL out of `member`, which would be incomplete without it.
     if [ -d "$wal_dir" ]; then
         mkdir_like "$member" "$member/wal" || return 1
         # An interrupted installation may have left this partial copy of a segment.
@@ -30,6 +31,7 @@ discard_restored_data() {
         echo "The restored cluster has been started." >&2
         return 1
     fi
+    # A command of an earlier run may still be writing there.
     if [ -d "$part" ]; then
         take_staging_turn
     fi

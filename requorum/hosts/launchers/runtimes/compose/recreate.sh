@@ -20,6 +20,7 @@ remove_unfinished_container() {
 # The mode is `-d` or `--no-start`. The new container is forced if the force's file exists.
 recreate() {
     local mode=$1
+    # Compose must leave the project's other services alone, and must not build another image.
     local options=("$mode" --no-deps --no-build --force-recreate)
     remove_unfinished_container || return 1
     # With `pull_policy: always`, Compose would upgrade etcd, or fail without its registry.

@@ -21,6 +21,7 @@ has_routing_rules_for_ports() {
     # A kernel before 4.17 would ignore the port of a routing rule, and cut off the whole address.
     ((major * 100 + minor >= 417)) || return 1
     [[ $(ip rule help 2>&1) == *dport* ]] || return 1
+    # ip may know the option although the kernel has no routing rules.
     ip rule list &> /dev/null
 }
 
@@ -29,6 +30,7 @@ choose_filter() {
     local capabilities cap_net_admin=$((1 << 12))
     filter=''
     capabilities=$(awk '$1 == "CapEff:" {print $2}' /proc/self/status)
+    # Both programs need this capability, which even root may lack in a container.
     ((16#$capabilities & cap_net_admin)) || return 1
     if has_routing_rules_for_ports; then
         filter=ip
@@ -137,6 +139,7 @@ run_detached() {
         declare -p "${names[@]}" 2> /dev/null
         declare -f
     )
+    # With these values, the code gets a systemd scope if possible, and etcd's unit is left alone.
     etcd_unit='' etcd_launcher=commands run_start_command "$definitions; $code" /dev/null
 }
 

@@ -25,6 +25,7 @@ beneath_mount() {
     local action=$1 fence mount_point functions
     fence=$(readlink -m "$etcd_fence")
     mount_point=$(findmnt -n -o TARGET -T "${fence%/*}" | tail -n 1)
+    # The root file system hides no directory.
     [[ $mount_point == /?* ]] || return 0
     functions=$(declare -f enter_hidden_directory "$action")
     # shellcheck disable=SC2016  # The other bash expands its arguments.
@@ -72,6 +73,7 @@ report_deletion() {
     local removed=$1 scripts=${2:-$(name_scripts)}
     local finding="etcd's launcher has removed $removed."
     finding+=" Look at ${scripts:-what the start command runs}."
+    # The launcher may have removed the whole directory, in which the fence has to be.
     [ -d "$etcd_data_dir" ] || install -d -m 700 -o "${etcd_user:-root}" "$etcd_data_dir"
     place_fence
     mkdir -p "${deletion_note%/*}" && echo "$finding" > "$deletion_note" && sync "$deletion_note"

@@ -36,6 +36,7 @@ run_stop_command() {
 run_start_command() {
     local start_command=$1 output_file=$2 scope=()
     if [ -n "$etcd_unit" ]; then
+        # After a crash loop, systemd's start limit would refuse the start.
         systemctl reset-failed "$etcd_unit" 2> /dev/null
     fi
     # systemd may end every process of an SSH session with it.
@@ -147,6 +148,7 @@ is_exiting() {
     local process=$1
     # An etcd that has other data is never signalled.
     holds_database "$process" || return 1
+    # A known supervisor's stop command is trusted, and so is this script's own SIGTERM.
     [[ $etcd_launcher != commands || -n ${terminated[$process]} ]] && return 0
     # The operator's command may be wrong, so its effect must show. etcd closes its client ports
     # first, and may then wait for a lost peer.

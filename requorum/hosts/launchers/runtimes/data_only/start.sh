@@ -24,6 +24,7 @@ launch_member() {
         lower_barrier
         return 1
     fi
+    # The file also has the output of earlier starts, which must not be shown as this one's.
     earlier_output_bytes=$(stat -c %s "$launcher_output" 2> /dev/null)
     if ! runs_on_own_data; then
         run_start_command "$launcher_start" "$launcher_output" || return 1

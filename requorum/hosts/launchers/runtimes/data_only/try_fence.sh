@@ -17,6 +17,7 @@ try_fence() {
     # This file stands for the data.
     local test_file=$member/requorum.tmp
     local end=$((SECONDS + 6)) earlier_exit removed=''
+    # The log may already have such an exit, which must not be taken for this trial's.
     earlier_exit=$(last_exit_at_fence)
     mkdir_like "$etcd_data_dir" "$member" || return 1
     : > "$test_file" || return 1

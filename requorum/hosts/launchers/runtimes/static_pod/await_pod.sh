@@ -32,6 +32,7 @@ is_old_pod_current() {
 has_pod_restarted() {
     local may_stay=$1
     if is_old_pod_running; then
+        # The caller allows this if the edit may cause no restart, so that waiting would be in vain.
         [ -n "$may_stay" ] && is_old_pod_current
     else
         etcd_lives

@@ -26,6 +26,7 @@ await_kubeadm_pod_exit() {
             continue
         fi
         times_gone=0
+        # The kubelet would start etcd again after every signal.
         if [ -e "$manifest_home" ]; then
             echo "Something has recreated $manifest_home." >&2
             return 1
@@ -54,6 +55,7 @@ stop_kubeadm_pod() {
         is_known_to_kubelet=yes
     fi
     move_manifest "$destination" || return 1
+    # With neither an active manifest nor a process, there is no pod to stop.
     [ -n "$is_known_to_kubelet" ] || return 0
     signal_kubeadm_pod TERM "$peer_port"
     # This also resets systemd's limit on starts.

@@ -14,6 +14,7 @@ await_parked_pod() {
         if holds; then
             # If the node service itself has stopped a steady pod, then it starts no other.
             [[ -z $last_signal && -z $may_start ]] && return 0
+            # Otherwise a start may be under way, so etcd must stay gone for a while.
             ((SECONDS - last_seen >= pod_settle_seconds)) && return 0
         fi
         if etcd_lives; then
