@@ -277,6 +277,8 @@ class FakeRemote:
         return None
 
     def _answer_with_etcdctl(self, script: str, heading: str, last: str) -> str | None:
+        if heading == "#: member status":
+            return self._read_api()[0]
         if heading == "#: whether the member has quorum":
             return self._ask_etcd("members")
         if heading == "#: whether authentication is enabled":
