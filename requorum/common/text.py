@@ -21,6 +21,7 @@ _DEFINITIONS = re.compile(
         \#.*                                                 # a comment
       | (?::|export)[ ].*                                    # a declaration
       | \w+=(?:'[^']*'|"'"|[^\s'"]|[ ](?=\w+=))*             # assignments without a command
+      | \w+=\(.*\)                                           # an array
       | \w+\(\)[ ]\{[ ].*;[ ]\}                              # a function of one line
       | \w+\(\)[ ][{(](?:[ ].*)?\n(?:.*\n)*?[})](?:[ ].*)?   # any other function
     )\n)+""",

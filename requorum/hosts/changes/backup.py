@@ -225,7 +225,8 @@ def snapshot_status(path: str) -> str:
     If that was done when the backup was made, and the file has not changed since, the command prints the saved output.
     """
     backup = path.removesuffix(f"/{_DATABASE}") if path.endswith(_DATABASE) else path.rpartition("/")[0]
-    return f"""{TOOL}{_STATUS}
+    return f"""#: read the status of the snapshot
+{TOOL}{_STATUS}
 file={quote(path)}
 {{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} ||
   snapshot_status "$file" {quote(_status_scratch(backup))}"""

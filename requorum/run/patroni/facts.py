@@ -9,21 +9,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from requorum.common.shell import call, shell_script
 from requorum.etcd.storage.patroni import json_object
 
 _URL = re.compile(r"(https?)://(\w[\w.-]*|\[[0-9a-fA-F:.]+\])(?::([0-9]{1,5}))?/patroni", re.ASCII)
 _LEADER_ROLES = ("primary", "master", "standby_leader")
-
-_ASK = r"""#: ask Patroni's nodes for their state
-get() {  # SCHEME HOST PORT. The request has no credentials, and etcd's hosts need not know Patroni's CA.
-  local request=$'GET /patroni HTTP/1.0\r\n\r'
-  if [ "$1" = https ]; then openssl s_client -quiet -connect "$2:$3" <<< "$request"
-  else exec 3<> "/dev/tcp/${2//[][]/}/$3" && echo "$request" >&3 && cat <&3; fi
-}
-export -f get
-ask() { echo "$1 $(timeout 4 bash -c 'get "$@"' - "${@:2}" 2>/dev/null | head -c 65536 | base64 -w0)"; }
-answers=()
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,12 +57,12 @@ def is_node_url(url: str) -> bool:
 
 def states_command(urls: Sequence[str]) -> str:
     """Return the command that asks all nodes at once. A URL that Patroni would not have written is left out."""
-    lines = []
+    lines = ["#: ask Patroni's nodes for their state", shell_script("run/patroni/states.sh")]
     for number, url in enumerate(urls):
-        if found := _URL.fullmatch(url):
-            scheme, host, port = found.groups("443" if found[1] == "https" else "80")
-            lines.append(f"exec {{fd}}< <(ask {number} {shlex.join((scheme, host, port))}); answers+=($fd)\n")
-    return _ASK + "".join(lines) + 'for fd in "${answers[@]}"; do cat <&$fd; done'
+        if parts := _URL.fullmatch(url):
+            scheme, host, port = parts.groups("443" if parts[1] == "https" else "80")
+            lines.append(call("begin_patroni_request", number, scheme, host, port))
+    return "\n".join([*lines, "print_patroni_answers"])
 
 
 def parse_states(output: str, urls: Sequence[str]) -> dict[str, NodeState]:

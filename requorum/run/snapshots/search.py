@@ -18,6 +18,7 @@ from pathlib import Path
 
 from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import S3Url
+from requorum.common.shell import call, shell_script
 from requorum.common.threads import start_daemon
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.descent import State
@@ -262,17 +263,7 @@ def _find(directory: str, depth: int) -> str:
 
 def _search_command(directory: str, depth: int) -> str:
     """Return the command that prints each file's age, size, format and path. It goes by content, since names vary."""
-    tests = "\n    el".join(
-        f'if [ "${{head:{2 * at}:{2 * len(magic)}}}" = {magic.hex()} ]; then format={name}'
-        for name, at, magic in FORMATS
-    )
-    return f"""#: search for snapshots
-now=$(date +%s)
-{_find(directory, depth)} \
-  -type f -printf '%T@ %s %p\\n' 2>/dev/null | sort -rn | head -n {NEWEST} |
-  while read -r time size path; do
-    head=$(od -An -v -tx1 -w{MAGIC_BYTES} -N{MAGIC_BYTES} -- "$path" 2>/dev/null); head=${{head// /}}
-    {tests}
-    else continue; fi
-    echo "$((now - ${{time%.*}})) $size $format $path"
-  done"""
+    formats = [f"{name}:{at}:{magic.hex()}" for name, at, magic in FORMATS]
+    list_files = _find(directory, depth) + r" -type f -printf '%T@ %s %p\n' 2>/dev/null"
+    identify = call("identify_newest_files", NEWEST, MAGIC_BYTES, *formats)
+    return f"#: search for snapshots\n{shell_script('run/snapshots/search.sh')}{list_files} | {identify}"

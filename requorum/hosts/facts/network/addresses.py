@@ -107,7 +107,7 @@ def parse_addresses(words: str) -> tuple[str, ...]:
 def resolve_command(names: Iterable[str]) -> str:
     """Return the command that resolves host names as etcd on that host would. `parse_resolved` reads its output."""
     return (
-        f"#: resolve host names{NAMES}for name in {shlex.join(sorted(names))}; do\n"
+        f"#: resolve host names\n{NAMES}for name in {shlex.join(sorted(names))}; do\n"
         """  addresses_for "$name" && echo "$name $addresses" ||\n"""
         """    echo "$name" $(timeout 5 getent ahosts "$name" | cut -d' ' -f1) &\ndone\nwait"""
     )

@@ -34,7 +34,7 @@ class EmptiedError(DiscoveryError):
 
 def _has_lasting_etcd(remote: Remote, neighbours: Collection[str]) -> bool:
     variables = f"etcd_neighbours={shlex.quote(' '.join(neighbours))}"
-    script = f"#: look for an etcd that keeps running{IS_RUNNING}{variables}\netcd_lives 10"
+    script = f"#: look for an etcd that keeps running\n{IS_RUNNING}{variables}\netcd_lives 10"
     return remote.run(harmless(script), seconds=15).exit != 1
 
 

@@ -51,7 +51,7 @@ def command(paths: Iterable[str], questions: str = "") -> str:
     loop = f'for path in {shlex.join(paths)}; do print_file "$path"; done\n'
     if questions:
         loop += f'answer() {{ echo "answer=$(printf %s "$2" | base64 -w0) $1"; }}\n{questions}'
-    return filtered(f"#: read etcd's settings{PRINT_FILE}{loop}", recorded)
+    return filtered(f"#: read etcd's settings\n{PRINT_FILE}{loop}", recorded)
 
 
 def recorded(output: str) -> str:

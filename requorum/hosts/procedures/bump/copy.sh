@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Handle the copy of a member's data in which the revision is raised. Needs restore/staging.sh.
 # The copy is in $part. The file $part/report collects the lines of a `ForcedCopy`.
-: "${part=}" "${staging_flush_command=}"
+: "${part=}" "${sync_program=}"
 
 # An earlier report describes another copy.
 remove_bump_report() {
@@ -32,7 +32,7 @@ create_empty_bump_copy() {
 
 # Write the large files of the copy to the disk.
 flush_bump_copy() {
-    "${staging_flush_command[@]}" "$part"/member/snap/db "$part"/member/wal/*.wal
+    "${sync_program[@]}" "$part"/member/snap/db "$part"/member/wal/*.wal
 }
 
 # Call this before the sandbox starts. etcd would begin to flush only after it has read the WAL.

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from requorum.common.shell import assign, call, shell_script
-from requorum.hosts.changes.base import LABELLED, UNFINISHED, ScriptChange, quote
+from requorum.hosts.changes.base import HAS_LABELS, UNFINISHED, ScriptChange, quote
 from requorum.hosts.diagnosis.preflight.certificate_contents import DEFAULT_KEY
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import ca
@@ -224,7 +224,7 @@ class InstallCertificates(ScriptChange):
         lines = [
             "umask 077",
             IS_SIGNED,
-            f"certificates_have_labels() {{ {LABELLED}; }}",
+            HAS_LABELS,
             _installation_variables(self.aside) + assign(certificates_owner=self.owner),
             shell_script("hosts/procedures/certificates/install.sh"),
             *for_each("verify_new_certificate", self.proofs),

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # The functions of `InstallCertificates`. Every file is prepared and verified before the first one
-# is replaced. They need `is_signed`, and `certificates_have_labels` for SELinux.
+# is replaced. They need `is_signed`, and `has_selinux_labels` for SELinux.
 
 # The new files are here. They are called KIND.crt, KIND.key and ca-NUMBER.crt.
 : "${requests_folder=}"
@@ -179,7 +179,7 @@ set_tls_file_access() {
     if [[ $access == keep && -f $old ]]; then
         cp --attributes-only --preserve=mode,ownership -T "$old" "$new" || return 1
     fi
-    certificates_have_labels || return 0
+    has_selinux_labels || return 0
     if [ -e "$old" ]; then
         chcon --reference="$old" "$new"
     else

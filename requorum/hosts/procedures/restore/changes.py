@@ -12,13 +12,13 @@ from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
-from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
+from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.changes.sandbox_restore import define_restore
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
-from requorum.remote.sync import SYNC_PROGRAM
+from requorum.remote.sync import SET_SYNC_PROGRAM
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
@@ -43,12 +43,7 @@ def define_staging(staging: str) -> str:
         staged=f"{staging}.{Stage.STAGED.value}",
         installed=f"{staging}.{Stage.INSTALLED.value}",
     )
-    return (
-        paths
-        + f"staging_flush_command=({SYNC_PROGRAM})\n"
-        + f"staging_has_labels() {{ {LABELLED}; }}\n"
-        + shell_script("hosts/procedures/restore/staging.sh")
-    )
+    return paths + SET_SYNC_PROGRAM + HAS_LABELS + shell_script("hosts/procedures/restore/staging.sh")
 
 
 @dataclass(frozen=True)

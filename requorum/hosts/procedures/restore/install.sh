@@ -33,7 +33,7 @@ move_restored_wal() {
     rm -rf "$member/wal/requorum.tmp" || return 1
     contents "$member/wal" -print0 | move_into "$wal_dir" || return 1
     # The files were staged with the data directory's SELinux label. This one's may differ.
-    if staging_has_labels; then
+    if has_selinux_labels; then
         chcon --reference="$wal_dir/." "$wal_dir"/*.wal
     fi
     sync "$wal_dir" || return

@@ -1,12 +1,12 @@
 # shellcheck shell=bash
 # The staging directory, in which a restore or a bump prepares a member's new data.
 # It is inside the data directory, and its name shows its stage (see hosts/facts/restore.py).
-# Needs `staging_has_labels` for SELinux.
+# Needs `has_selinux_labels` for SELinux.
 
 # These are its paths while it is incomplete, and once it is complete.
 : "${part=}" "${staged=}"
 # This array is a command that flushes files, and that `find` can run.
-: "${staging_flush_command=}"
+: "${sync_program=}"
 
 # Wait for a command that an earlier run has left working on $part. In the background it has no
 # host lock. The turn lasts until this script ends.
@@ -51,10 +51,10 @@ finish_staging() {
     local user=$1 data_dir=${part%/*}
     chown -R "$(print_staging_owner "$data_dir" "$user")" "$part" || return 1
     chmod -R u+rwX,go= "$part" || return 1
-    if staging_has_labels; then
+    if has_selinux_labels; then
         chcon -R --reference="$data_dir/." "$part"
     fi
-    find "$part" -exec "${staging_flush_command[@]}" {} + || return
+    find "$part" -exec "${sync_program[@]}" {} + || return
     mv -T "$part" "$staged" || return
     sync "$data_dir"
 }

@@ -9,7 +9,7 @@
 # These are the names of the files in the backup. changes.py says what each contains.
 : "${v2_copy_list=}" "${v2_before_list=}" "${v2_after_list=}" "${v2_unread=}" "${v2_checksums=}"
 # This array is a command that flushes files, and that `xargs` can run.
-: "${v2_flush_command=}"
+: "${sync_program=}"
 set -o pipefail
 
 # Remove the unfinished backup, and fail.
@@ -82,7 +82,7 @@ finish_v2_backup() {
         find . -type f ! -name "$v2_checksums" -print0 | sort -z |
             xargs -0 -r sha256sum > "$v2_checksums"
     ) || return 1
-    find "$part" -type f -print0 | xargs -0 -r "${v2_flush_command[@]}" || return 1
+    find "$part" -type f -print0 | xargs -0 -r "${sync_program[@]}" || return 1
     mv -T "$part" "$v2_destination" || return 1
     sync "$(dirname "$v2_destination")" || return 1
     # Until now, a resumed run would have needed them.

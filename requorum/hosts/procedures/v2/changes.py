@@ -10,7 +10,7 @@ from requorum.etcd.storage.v2_keys import READ2
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.facts.state.v2_api import CTL2, DENIED
-from requorum.remote.sync import SYNC_PROGRAM
+from requorum.remote.sync import SET_SYNC_PROGRAM
 
 COPY = "copy.keys"
 """The keys in the copy of the data directory that was made while there was no quorum."""
@@ -128,7 +128,7 @@ class BackUpV2(ScriptChange):
             v2_unusable=UNUSABLE,
             v2_checksums=SUMS,
         )
-        return f"{paths}{file_names}v2_flush_command=({SYNC_PROGRAM})"
+        return f"{paths}{file_names}{SET_SYNC_PROGRAM}"
 
     def _sandbox(self, function: str, snap: str, wal: str, keys: str, database: str = "") -> str:
         """Return a shell function that starts the sandbox on a copy of `snap` and `wal`, and saves its v2 keys."""

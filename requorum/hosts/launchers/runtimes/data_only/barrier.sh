@@ -255,6 +255,7 @@ is_new_orphan() {
     [[ $session != "$pid" ]] || return 1
     # A process that is older than the barrier's owner does not come from this start.
     ((started >= ${barrier_owner#* })) || return 1
+    # A container's processes end with it, so one with its own network is not from this script.
     [[ $process/ns/net -ef /proc/self/ns/net ]]
 }
 

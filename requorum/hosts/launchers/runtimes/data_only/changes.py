@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.storage.wal import sandbox_log
-from requorum.hosts.changes.base import LABELLED, ScriptChange, quote
+from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.changes.guard import LAUNCH
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
@@ -175,7 +175,7 @@ class WriteFirstWal(ScriptChange):
             IS_RUNNING
             + MOVE_FUNCTIONS
             + shell_script("hosts/launchers/runtimes/data_only/first_wal.sh")
-            + f"needs_wal_label() {{ {LABELLED}; }}\n"
+            + HAS_LABELS
             + call(
                 "write_first_wal", self.data_dir, self.wal_dir, self.owner, sandbox_log.SEGMENT, _SEGMENT_BYTES, encoded
             )

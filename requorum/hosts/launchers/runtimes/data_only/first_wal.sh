@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Give a fenced joiner its first WAL. This needs `etcd_lives`, `mkdir_like` and `needs_wal_label`.
+# Give a fenced joiner its first WAL. This needs `etcd_lives`, `mkdir_like` and `has_selinux_labels`.
 
 # This comes from facts/preamble.py.
 : "${etcd_fence=}"
@@ -23,7 +23,7 @@ write_first_wal() {
     chown --reference="$data" "${directories[@]}" "$new" || return 1
     chown -- "$wal_owner" "${directories[@]}" "$new" || return 1
     chmod u+rwX,go= "${directories[@]}" "$new" || return 1
-    if needs_wal_label; then
+    if has_selinux_labels; then
         chcon --reference="$wal/." "$new"
     fi
 

@@ -1,0 +1,30 @@
+# shellcheck shell=bash
+# Recognize snapshots and archives by their first bytes.
+# The host decides that, because the beginning of any other file may be a secret.
+
+# Set `format` to the first of the formats that these bytes have, and fail if there is none.
+# The bytes are in hex, and each format is NAME:OFFSET:MAGIC.
+match_file_format() {
+    local bytes=$1 entry offset magic
+    shift
+    for entry; do
+        format=${entry%%:*}
+        magic=${entry##*:}
+        offset=${entry#*:}
+        offset=${offset%:*}
+        [ "${bytes:2*offset:${#magic}}" != "$magic" ] || return 0
+    done
+    return 1
+}
+
+# Read lines of time, size and path. Print the age, size, format and path of the newest files.
+identify_newest_files() {
+    local count=$1 length=$2 now modified size path bytes format
+    shift 2
+    now=$(date +%s)
+    sort -rn | head -n "$count" | while read -r modified size path; do
+        bytes=$(od -An -v -tx1 -w"$length" -N"$length" -- "$path" 2> /dev/null)
+        match_file_format "${bytes// /}" "$@" || continue
+        echo "$((now - ${modified%.*})) $size $format $path"
+    done
+}
