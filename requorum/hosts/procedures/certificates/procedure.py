@@ -146,21 +146,21 @@ class CertificateRepair(Repair):
             hosts.update(name for name, facts in reached.items() if facts.has_data and not is_stopped(facts))
         return {name: tuple(configured_kinds(facts)) for name, facts in reached.items() if name in hosts}
 
-    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""
         work = self._pending()
         if work is None:
-            return diagnosis
-        if _is_refused_only_for_writes(diagnosis, work):
-            diagnosis = self._diagnose_hidden_quorum(diagnosis)
-        diagnosis = super().diagnose(diagnosis)
-        if not diagnosis.down and diagnosis.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
+            return found
+        if _is_refused_only_for_writes(found, work):
+            found = self._diagnose_hidden_quorum(found)
+        found = super().diagnose(found)
+        if not found.down and found.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
             # A member with only an outdated peer CA still serves its clients, and must restart too.
-            serving = [name for name in rules.find_outdated(self.run.reached) if name in diagnosis.members]
-            return replace(diagnosis, to_start=tuple(dict.fromkeys((*diagnosis.to_start, *serving))))
-        if diagnosis.verdict is Verdict.RESTARTABLE:
-            return self._put_running_members_first(diagnosis, work)
-        return diagnosis
+            serving = [name for name in rules.find_outdated(self.run.reached) if name in found.members]
+            return replace(found, to_start=tuple(dict.fromkeys((*found.to_start, *serving))))
+        if found.verdict is Verdict.RESTARTABLE:
+            return self._put_running_members_first(found, work)
+        return found
 
     def _put_running_members_first(self, diagnosis: HostDiagnosis, work: RepairWork) -> HostDiagnosis:
         """Adapt the plan of a restart to members that are running, and may have a quorum that cannot be queried."""
@@ -219,20 +219,20 @@ class CertificateRepair(Repair):
             advice=(),
         )
 
-    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the orders. If certificates are a reason to refuse, also say why they cannot be issued again."""
-        if any(work.name == self.name for work in diagnosis.repairs):
-            renewal = Renewal(self._orders(diagnosis), self._serving_renewals(diagnosis), self._postponed(diagnosis))
-            diagnosis = diagnosis.with_plan(renewal)
+        if any(work.name == self.name for work in found.repairs):
+            renewal = Renewal(self._orders(found), self._serving_renewals(found), self._postponed(found))
+            found = found.with_plan(renewal)
         # A renewal that has begun is not refused. It postpones the restarts that are no longer safe.
         if self.run.request.renew_certificates and not self._recorded():
-            diagnosis = diagnosis.refused(self._check_renewal(diagnosis))
-        diagnosis = super().conclude(diagnosis)
-        blamed = [problem.host for problem in diagnosis.problems if problem.code in (*self.corrects, _WRITING)]
+            found = found.refused(self._check_renewal(found))
+        found = super().conclude(found)
+        blamed = [problem.host for problem in found.problems if problem.code in (*self.corrects, _WRITING)]
         for name in blamed:
             if name in self.run.reached:
-                diagnosis = diagnosis.refused(self._explain_not_replaced(self.run.reached[name]))
-        return diagnosis
+                found = found.refused(self._explain_not_replaced(self.run.reached[name]))
+        return found
 
     def _explain_not_replaced(self, facts: HostFacts) -> list[Problem]:
         # If a wrong clock makes the dates look wrong, the operator has to correct the clock, and needs no CA.
@@ -297,10 +297,10 @@ class CertificateRepair(Repair):
         orders = rules.add_renewals(run.orders(), run.reached, self.work.hosts, run.client_names, self._days)
         return tuple(orders[name] for name in dict.fromkeys((*run.certified_hosts, *orders)) if name in orders)
 
-    def obstacles(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
+    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
         """Yield why the certificates cannot be issued, and what would still be wrong with them."""
         reached = self.run.reached
-        orders = diagnosis.plan(Renewal).orders
+        orders = found.plan(Renewal).orders
         for order in orders:
             if order.is_renewal:  # A problem of a join only leaves that host out.
                 yield from order.problems
@@ -475,21 +475,24 @@ def _expiring_hosts(work: RepairWork) -> tuple[str, ...]:
     return tuple(name for name in work.hosts if _EXPIRING + name in dict(work.details))
 
 
-def expiring_members(diagnosis: HostDiagnosis) -> tuple[str, ...]:
+# These three are in `requorum.api`, so the names of their arguments are released.
+
+
+def expiring_members(found: HostDiagnosis) -> tuple[str, ...]:
     """Return the members whose certificates are renewed before they expire."""
-    renewal = diagnosis.plan(Renewal)
+    renewal = found.plan(Renewal)
     return tuple(name for name in renewal.expiring if name not in renewal.postponed)
 
 
-def hosts_with_faults(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def hosts_with_faults(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the repair's hosts, without the members whose certificates work and only have to be renewed."""
-    expiring = diagnosis.plan(Renewal).expiring
+    expiring = found.plan(Renewal).expiring
     return [
-        name for name in _repaired_hosts(diagnosis) if name not in expiring or rules.find_faults(reached[name], reached)
+        name for name in _repaired_hosts(found) if name not in expiring or rules.find_faults(reached[name], reached)
     ]
 
 
-def unresponsive_members(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def unresponsive_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the members that are running, and are expected to respond once they have their new certificates."""
-    hosts = _repaired_hosts(diagnosis)
-    return [name for name in hosts if name in diagnosis.to_start and not is_stopped(reached[name])]
+    hosts = _repaired_hosts(found)
+    return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]
