@@ -279,6 +279,10 @@ class FakeRemote:
     def _answer_with_etcdctl(self, script: str, heading: str, last: str) -> str | None:
         if heading == "#: member status":
             return self._read_api()[0]
+        if last == "ctl endpoint status -w json":
+            return self._ask_etcd("status")
+        if last == "ctl member list -w json":
+            return self._ask_etcd("members")
         if heading == "#: whether the member has quorum":
             return self._ask_etcd("members")
         if heading == "#: whether authentication is enabled":
