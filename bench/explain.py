@@ -1,6 +1,6 @@
 """Time `requorum explain` on generated logs, next to grep. Run `python -m bench.explain`; it needs no lab and no root.
 
-grep only counts the lines that have any of the same phrases. Exits with 1 if a log takes over 10 s for each 100 MB.
+grep only counts the lines that have any of the same phrases. Exits with 1 if a log takes over 10 s of CPU for each 100 MB.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import random
 import string
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -60,13 +59,12 @@ def write_log(path: Path, make_piece: Callable[[], bytes], megabytes: int) -> No
 def measure(command: list[str], log: Path) -> Cost:
     """Run a command on a log. Its output goes to a file, because grep stops early if that is /dev/null."""
     with log.open("rb") as source, log.with_suffix(".out").open("wb") as output:
-        started = time.monotonic()
         process = subprocess.Popen(command, stdin=source, stdout=output, env={**os.environ, "LC_ALL": "C"})
         _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode not in (0, 1) or not log.with_suffix(".out").stat().st_size:
         sys.exit(f"{command[0]} failed with status {process.returncode}.")
-    return Cost(time.monotonic() - started, usage.ru_maxrss / 1000)
+    return Cost(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1000)
 
 
 def main() -> int:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST
-from requorum.offline.backups.encryption import ZSTD
+from requorum.offline.backups.file_types import ZSTD
 from requorum.offline.backups.format import SavedFile, read_backup
 
 

@@ -9,8 +9,9 @@ import re
 import stat
 import sys
 import textwrap
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -30,20 +31,22 @@ _NO_BREAK = "\N{NO-BREAK SPACE}"
 _MAX_CODE_LENGTH = 80
 _CODE_SHAPE = re.compile(r"[a-z0-9]+(-[a-z0-9]+)+")
 _CODE_IN_MESSAGE = re.compile(r"\[([a-z0-9-]+)\]")
-_BLOCK_BYTES = 1 << 18
+_FILE_SHAPE = re.compile(r"[.~]*/[^\s:]+|\S+\.(log|txt|json|gz|xz|bz2|zst)(\.\d+)?")
+_IS_EMPTY = "is empty. etcd logs to standard error, so `docker logs` needs `2>&1`."
 _UNRECOGNIZED = 1
 SUMMARY = "explain a problem code, or a message or log of etcd"
-USAGE = "%(prog)s [--json] [CODE ... | MESSAGE | -]"
+USAGE = "%(prog)s [--json] [CODE ... | MESSAGE | FILE ... | -]"
 DETAILS = """\
 Print what a problem code means, and what to do about it. Given a message of
-etcd, or a log on standard input, name the likely situation and the command to
-run next. Exits with 1 if it recognizes nothing. Needs no inventory.
+etcd or a client, or a log, name the likely situation and the command to run
+next. Exits with 1 if it recognizes no current fault. Needs no inventory.
 Without arguments or input, list all codes."""
 EXAMPLES = """\
 examples:
   requorum explain host-not-declared-lost
   requorum explain alarm-nospace data-damaged
   requorum explain 'request cluster ID mismatch'
+  requorum explain etcd.log.gz
   journalctl -u etcd -n 5000 | requorum explain
 """
 
@@ -51,7 +54,7 @@ examples:
 def add_arguments(parser: Parser) -> None:
     json_output.add_option(parser)
     # A message that is pasted without quotes may have words that look like options.
-    text = "a code that Requorum shows in square brackets, a message, or - for standard input"
+    text = "a code that Requorum shows in square brackets, a message, a log file, or - for standard input"
     parser.add_argument("codes", nargs=argparse.REMAINDER, metavar="CODE", help=text)
 
 
@@ -75,13 +78,15 @@ def run(args: argparse.Namespace) -> int:
         known = read_explanations()
     except OSError as error:
         args.parser.error(f"{PAGE} cannot be read: {error.strerror}. Install Requorum again.")
-    args.document.update(situations=[], explanations=[])
+    args.document.update(situations=[], past=[], explanations=[])
     if words in ([], ["-"]):
         return _explain_input(args, known, is_requested=bool(words))
 
     codes = [word.strip("[],. ").lower()[:_MAX_CODE_LENGTH] for word in words]
     if all(code in known for code in codes):
         return _explain_codes(args, codes, known)
+    if all(os.path.exists(word) or _FILE_SHAPE.fullmatch(word) for word in words):
+        return _explain_files(args, words)
     if cited := [code for code in _CODE_IN_MESSAGE.findall(" ".join(words)) if code in known]:
         return _explain_codes(args, list(dict.fromkeys(cited)), known)
     if codes[0] in known or all(map(_CODE_SHAPE.fullmatch, codes)):
@@ -94,30 +99,58 @@ def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str
 
     message = " ".join(" ".join(words).split())
     # Line breaks separate the lines of a pasted log, but a terminal may also have put one into a message.
-    findings = scan([os.fsencode(" ".join(words))]) or scan([os.fsencode(message)])
+    # A word such as "panic" counts only with its colon.
+    findings = scan([os.fsencode(" ".join(words))]) or scan([os.fsencode(f"{message}:")])
     if not findings and " " not in message:
         return _explain_codes(args, codes, known)
+    return _show_findings(args, findings)
+
+
+def _explain_files(args: argparse.Namespace, paths: list[str]) -> int:
+    """Explain some logs. Each is judged by itself, because one member's start does not end another's fault."""
+    from requorum.cli.log_input import LogError, read_blocks
+    from requorum.common.parsing.utf8 import printable
+    from requorum.offline.logs.scan import scan
+    from requorum.offline.logs.situations import SITUATIONS
+
+    findings = []
+    for path in paths:
+        name = printable(path)
+        try:
+            with open(path, "rb") as file:
+                if not file.peek(1):
+                    sys.stderr.write(f"{name} {_IS_EMPTY}\n")
+                for finding in scan(read_blocks(file)):
+                    findings.append(replace(finding, file=name) if paths[1:] else finding)
+        except OSError as error:
+            args.parser.error(f"{name} cannot be read: {error.strerror}.")
+        except LogError as error:
+            args.parser.error(f"{name} cannot be read: {error}.")
+    findings.sort(key=lambda finding: SITUATIONS.index(finding.situation))
     return _show_findings(args, findings)
 
 
 def _explain_input(args: argparse.Namespace, known: dict[str, str], *, is_requested: bool) -> int:
     """Explain the log on standard input, or list the codes if there is none."""
     from requorum.audit.stdout import show
+    from requorum.cli.log_input import LogError, read_blocks
     from requorum.offline.logs.scan import scan
 
     first = b""
     try:
         if sys.stdin is not None and (is_requested or not sys.stdin.isatty()):
-            blocks = _read_blocks()
+            blocks = read_blocks(sys.stdin.buffer)
             first = next(blocks, b"")
             findings = scan(chain([first], blocks))
     except OSError as error:
         if is_requested or first:  # nohup, for example, leaves a standard input that cannot be read
             args.parser.error(f"Standard input cannot be read: {error.strerror}.")
+    except LogError as error:
+        args.parser.error(f"Standard input cannot be read: {error}.")
     if first:
         return _show_findings(args, findings)
     if is_requested or _is_pipe():
-        sys.stderr.write("The input is empty. etcd logs to standard error, so `docker logs` needs `2>&1`.\n")
+        sys.stderr.write(f"The input {_IS_EMPTY}\n")
     if is_requested:
         return _show_findings(args, [])
     args.document.update({"class": "listed", "explanations": [_describe_code(code, known) for code in sorted(known)]})
@@ -129,11 +162,6 @@ def _is_pipe() -> bool:
     with suppress(OSError):
         return stat.S_ISFIFO(os.fstat(0).st_mode)
     return False
-
-
-def _read_blocks() -> Iterator[bytes]:
-    while block := sys.stdin.buffer.read(_BLOCK_BYTES):
-        yield block
 
 
 def _explain_codes(args: argparse.Namespace, codes: list[str], known: dict[str, str]) -> int:
@@ -161,25 +189,30 @@ def _show_findings(args: argparse.Namespace, findings: list[Finding]) -> int:
 
     show(wording.describe_findings(findings))
     current = [finding for finding in findings if not finding.has_ended]
+    args.document["past"] = [_describe_finding(finding) for finding in findings if finding.has_ended]
     if not current:
         args.document.update({"class": "unrecognized", "message": wording.NOTHING, "next": [PLAN]})
         return _UNRECOGNIZED
     likeliest = current[0].situation
     args.document.update({"class": "explained", "message": likeliest.title, "next": [likeliest.command]})
-    for finding in current:
-        situation = finding.situation
-        args.document["situations"].append(
-            {
-                "name": situation.name,
-                "title": situation.title,
-                "advice": situation.advice,
-                "commands": [situation.command],
-                "page": wording.page_of(situation),
-                "count": finding.count,
-                "line": finding.line,
-            }
-        )
+    args.document["situations"] = [_describe_finding(finding) for finding in current]
     return 0
+
+
+def _describe_finding(finding: Finding) -> json_output.Document:
+    from requorum.offline.logs import wording
+
+    situation = finding.situation
+    return {
+        "name": situation.name,
+        "title": situation.title,
+        "advice": situation.advice,
+        "commands": [situation.command],
+        "page": wording.page_of(situation),
+        "count": finding.count,
+        "line": finding.line,
+        "file": finding.file,
+    }
 
 
 def _explain(code: str, entry: str) -> str:

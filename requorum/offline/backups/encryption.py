@@ -20,11 +20,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import IO, Any
 
-from requorum.offline.backups.file_types import format_of
+from requorum.offline.backups.file_types import ZSTD, format_of
 
 BLOCK = 1 << 20
 _PIPE_BYTES = BLOCK if sys.platform == "linux" else -1
-ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
 MAX_KEY_FILE_BYTES = 1 << 20
 _UNSUPPORTED = {
     "AGE-PLUGIN-": "needs an age plugin, which Requorum does not run",

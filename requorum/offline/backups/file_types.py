@@ -1,5 +1,7 @@
 """Recognize databases, compressed files and archives by their first bytes."""
 
+import sys
+
 DATABASE = "bbolt"
 FORMATS = (
     (DATABASE, 16, bytes.fromhex("edda0ced")),
@@ -13,6 +15,9 @@ FORMATS = (
 )
 """Each format, with the offset and the value of its magic number."""
 MAGIC_BYTES = max(at + len(magic) for _, at, magic in FORMATS)
+ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
+DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": ZSTD}
+"""The module for each format. It is imported only when needed, because Python can be built without it."""
 CHECKSUM_BYTES, BLOCK = 32, 512
 """A database is a whole number of blocks. `snapshot save` appends a checksum."""
 

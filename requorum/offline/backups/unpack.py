@@ -30,8 +30,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.offline.backups.encryption import ZSTD
-from requorum.offline.backups.file_types import DATABASE, format_of
+from requorum.offline.backups.file_types import DATABASE, DECOMPRESSORS, format_of
 from requorum.offline.backups.snapshot_file import SOURCES, FileImage, SnapshotError, damaged, read_file, unreadable
 
 MAX_BYTES = 32 << 30
@@ -41,8 +40,6 @@ _MAX_LAYERS = 3
 """Enough for a compressed snapshot in a compressed tar archive."""
 _BLOCK = 1 << 20
 _ZEROS = bytes(_BLOCK)
-_DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": ZSTD}
-"""The module for each format. It is imported only when needed, because Python can be built without it."""
 _ZIP_METHODS = {zipfile.ZIP_BZIP2: "bzip2", zipfile.ZIP_LZMA: "xz", 93: "zstd"}
 _READ_ERRORS = (OSError, EOFError, ValueError, DataError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
 
@@ -181,9 +178,9 @@ class Unpacker:
 
     def _load_decompressor(self, found: str) -> ModuleType:
         try:
-            module = importlib.import_module(_DECOMPRESSORS[found])
+            module = importlib.import_module(DECOMPRESSORS[found])
         except ImportError:
-            reason = f"the control node's Python lacks the module {_DECOMPRESSORS[found]}, which reads {found} files"
+            reason = f"the control node's Python lacks the module {DECOMPRESSORS[found]}, which reads {found} files"
             raise not_unpacked(self.label, reason) from None
         own = (getattr(module, name) for name in ("LZMAError", "ZstdError") if hasattr(module, name))
         self.errors = tuple({*self.errors, *own})
@@ -209,7 +206,7 @@ class Unpacker:
             yield to, b""  # an empty file is created too
             while block := stream.read(_BLOCK):
                 yield to, block
-        elif found in _DECOMPRESSORS and depth < _MAX_LAYERS:
+        elif found in DECOMPRESSORS and depth < _MAX_LAYERS:
             with self._load_decompressor(found).open(stream) as content:
                 yield from self._read_layer(content, name, depth + 1)
         elif found == "tar" and depth < _MAX_LAYERS:

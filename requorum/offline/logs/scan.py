@@ -8,19 +8,30 @@ from __future__ import annotations
 
 import re
 import string
-from collections import Counter
+from collections import deque
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from itertools import count, groupby
 
 from requorum.offline.logs.errors import quote_line
-from requorum.offline.logs.situations import ROUTINE, SITUATIONS, Sign, Situation
+from requorum.offline.logs.situations import NEW_ELECTION, ROUTINE, SITUATIONS, WORKING, Sign, Situation
+from requorum.offline.logs.times import seconds_between
 
 _LETTERS = string.ascii_letters + "\n"
 _LOWER_CASE_OR_SPACE = bytes(ord(chr(byte).lower() if chr(byte) in _LETTERS else " ") for byte in range(256))
-_DROPPED = b"\0" + string.digits.encode() + bytes(range(128, 256))
-_COLOUR = re.compile(rb"\x1b\[[0-9;]{0,20}m")
+_DROPPED = string.digits.encode() + bytes(range(128, 256))
+_COLOUR = re.compile(rb"\x1b\[[0-9;]{0,40}[mK]")
+_NOT_MESSAGES = (
+    re.compile(rb',"(?!level"|OOMKilled")[\w-]+":'),
+    re.compile(rb'key:\\*"[^"\n]*'),
+    re.compile(rb'range_end:\\*"[^"\n]*'),
+    re.compile(rb"exclude=NOSPACE"),
+)
+"""Match the name of a field, the keys of a request and the URL of a probe. Several patterns are faster than one."""
+_RECENT_LINES = 20
+_RECENT_SECONDS = 300
+_NO_RANK = len(SITUATIONS)
 _LONGEST_LINE = 1 << 18
 """A longer line is searched, and counted, in pieces."""
 _OVERLAP = 200
@@ -37,37 +48,70 @@ class Finding:
     line: str
     """The last of them, redacted and safe to print."""
     has_ended: bool
-    """A later line shows that the situation has passed."""
+    """It is not current: a later line has ended it, or its lines are old or occasional in the log of a working cluster."""
+    file: str = ""
+    """The log that shows it, if several were read."""
 
 
 @dataclass(frozen=True)
 class _Meaning:
     """What one line says."""
 
-    shows: Situation | None
+    rank: int
+    """The position in SITUATIONS of what it shows, or _NO_RANK."""
     phrase: str
     """The phrase by which the line shows that."""
-    ends: tuple[Situation, ...]
+    ends: frozenset[int]
+    is_working: bool
 
 
 @dataclass
 class _Tally:
+    situation: Situation
     count: int = 0
     line: bytes = b""
     phrase: str = ""
-    has_ended: bool = False
+    recent: deque[bytes] = field(default_factory=lambda: deque(maxlen=_RECENT_LINES))
+    """The last lines that show it, and that no later line has ended."""
 
 
 def scan(blocks: Iterable[bytes]) -> list[Finding]:
     """Return the situations in a log, with causes before their consequences. Blocks may end within a line."""
-    tallies = {situation: _Tally() for situation in SITUATIONS}
+    tallies = [_Tally(situation) for situation in SITUATIONS]
+    working_line = b""
     for text in _whole_lines(blocks):
-        _count_lines(text, tallies)
+        working_line = _count_lines(text, tallies) or working_line
+    _escalate_elections(tallies)
     findings = []
-    for situation, tally in tallies.items():
+    for tally in tallies:
         if tally.count:
-            findings.append(Finding(situation, tally.count, _quote(tally.line, tally.phrase), tally.has_ended))
+            has_ended = not _is_current(tally, working_line)
+            findings.append(Finding(tally.situation, tally.count, _quote(tally.line, tally.phrase), has_ended))
     return findings
+
+
+def _is_current(tally: _Tally, working_line: bytes) -> bool:
+    """Return whether a situation lasts at the end of the log. `working_line` is the last one of a cluster at work."""
+    if not tally.situation.repeats or not working_line:
+        return bool(tally.recent)
+    if len(tally.recent) < tally.situation.repeats:
+        return False
+    first = tally.recent[-tally.situation.repeats]
+    return all(seconds_between(first, later) <= _RECENT_SECONDS for later in (tally.line, working_line))
+
+
+def _escalate_elections(tallies: list[_Tally]) -> None:
+    """Count elections as the lack of a leader if one has followed another without a result."""
+    by_name = {tally.situation.name: tally for tally in tallies}
+    elections = by_name["election"]
+    no_leader = by_name["no-leader"]
+    attempts = [line for line in elections.recent if _words_of(NEW_ELECTION) in _reduce_to_words(line)]
+    if len(attempts) > 1:
+        no_leader.count += elections.count
+        no_leader.recent.extend(attempts)
+        no_leader.line = attempts[-1]
+        no_leader.phrase = NEW_ELECTION
+        elections.count = 0
 
 
 def _whole_lines(blocks: Iterable[bytes]) -> Iterator[bytes]:
@@ -81,36 +125,66 @@ def _whole_lines(blocks: Iterable[bytes]) -> Iterator[bytes]:
     yield rest
 
 
-def _count_lines(text: bytes, tallies: dict[Situation, _Tally]) -> None:
-    """Add some lines to the tallies. A log has millions of lines, so the loops over them are left to built-ins."""
+def _count_lines(text: bytes, tallies: list[_Tally]) -> bytes:
+    """Add some lines to the tallies, and return the last that shows a cluster at work, if any does.
+
+    A log has millions of lines, so the loops over them are left to built-ins.
+    """
     while b"\n\n" in text:
         text = text.replace(b"\n\n", b"\n")
     phrases_and_line_ends = _any_phrase().findall(_reduce_to_words(text))
     if phrases_and_line_ends.count(b"\n") == len(phrases_and_line_ends):
-        return
+        return b""
     phrases_by_line = b",".join(phrases_and_line_ends).split(b"\n")
-    counts = Counter(phrases_by_line)
     last_position = dict(zip(phrases_by_line, count(), strict=False))
     lines = text.split(b"\n")
+    working_line = b""
+    rank_of = {}
+    ended_at: dict[int, int] = {}
     for position in sorted(last_position.values()):
         phrases = phrases_by_line[position]
         meaning = _interpret(frozenset(phrases.split(b",")))
-        for situation in meaning.ends:
-            tallies[situation].has_ended = True
-        if meaning.shows:
-            tally = tallies[meaning.shows]
-            tally.count += counts[phrases]
-            tally.line = lines[position]
-            tally.phrase = meaning.phrase
-            tally.has_ended = False
+        rank_of[phrases] = meaning.rank
+        for rank in meaning.ends:
+            ended_at[rank] = position
+        if meaning.is_working:
+            working_line = lines[position]
+        if meaning.rank != _NO_RANK:
+            tallies[meaning.rank].line = lines[position]
+            tallies[meaning.rank].phrase = meaning.phrase
+
+    ranks = bytes(map(rank_of.__getitem__, phrases_by_line))
+    for rank, tally in enumerate(tallies):
+        tally.count += ranks.count(rank)
+        if rank in ended_at:
+            tally.recent.clear()
+        for position in _find_last(ranks, rank, ended_at.get(rank, 0)):
+            tally.recent.append(lines[position][:_QUOTED_BYTES])
+    return working_line
+
+
+def _find_last(ranks: bytes, rank: int, start: int) -> list[int]:
+    """Return the last few positions of a rank from `start` on, in order."""
+    positions: list[int] = []
+    end = len(ranks)
+    while len(positions) < _RECENT_LINES and (end := ranks.rfind(rank, start, end)) >= 0:
+        positions.append(end)
+    return positions[::-1]
 
 
 def _reduce_to_words(text: bytes) -> bytes:
-    """Return the same lines with only their words, and one space before and after each word."""
+    """Return the same lines with only the words of their messages, and one space before and after each word."""
+    text = text.replace(b"\0", b"")  # PowerShell redirects output as UTF-16.
     if b"\\" in text:
+        text = text.replace(b"\\u001b", b"\x1b").replace(b'\\"', b'"')
         for escape in (b"\\n", b"\\t", b"\\u00"):
             text = text.replace(escape, b" ")
-    text = _COLOUR.sub(b"", text).translate(_LOWER_CASE_OR_SPACE, _DROPPED)
+    text = _COLOUR.sub(b"", text)
+    for pattern in _NOT_MESSAGES:
+        text = pattern.sub(b" ", text)
+    for label in _labels():
+        text = text.replace(label, label + b"colon ")
+    text = text.translate(_LOWER_CASE_OR_SPACE, _DROPPED)
     text = b" " + text.replace(b"\n", b" \n ") + b" "
     while b"  " in text:
         text = text.replace(b"  ", b" ")
@@ -128,11 +202,26 @@ def _phrases_of(sign: Sign) -> tuple[str, ...]:
 
 
 @cache
-def _all_phrases() -> frozenset[bytes]:
-    signs: list[Sign] = [*ROUTINE]
+def _words_of_sign(sign: Sign) -> frozenset[bytes]:
+    return frozenset(map(_words_of, _phrases_of(sign)))
+
+
+def _list_phrases() -> set[str]:
+    signs: list[Sign] = [*ROUTINE, *WORKING]
     for situation in SITUATIONS:
-        signs += [*situation.signs, *situation.ended_by]
-    return frozenset(_words_of(phrase) for sign in signs for phrase in _phrases_of(sign))
+        signs += [*situation.signs, *situation.overriding, *situation.ended_by]
+    return {phrase for sign in signs for phrase in _phrases_of(sign)}
+
+
+@cache
+def _labels() -> list[bytes]:
+    """Return the words that count only with their colon."""
+    return [phrase.strip().encode() for phrase in _list_phrases() if re.fullmatch(r"\w+: ", phrase)]
+
+
+@cache
+def _all_phrases() -> frozenset[bytes]:
+    return frozenset(map(_words_of, _list_phrases()))
 
 
 @cache
@@ -155,6 +244,7 @@ class _Rule:
     rank: int
     phrases: frozenset[bytes]
     quoted: str
+    is_overriding: bool = False
 
 
 @cache
@@ -162,9 +252,10 @@ def _rules_with(longest: bytes) -> list[_Rule]:
     """Return the signs that begin with a phrase that was found, or with a shorter one that it hides."""
     rules = []
     for rank, situation in enumerate(SITUATIONS):
-        for phrases in map(_phrases_of, situation.signs):
-            if longest.startswith(_words_of(phrases[0])):
-                rules.append(_Rule(rank, frozenset(map(_words_of, phrases)), phrases[0]))
+        for sign in (*situation.signs, *situation.overriding):
+            first = _phrases_of(sign)[0]
+            if longest.startswith(_words_of(first)):
+                rules.append(_Rule(rank, _words_of_sign(sign), first, sign in situation.overriding))
     return rules
 
 
@@ -174,8 +265,13 @@ def _phrases_within(longest: bytes) -> list[bytes]:
 
 
 @cache
-def _situations_ended_by(phrase: bytes) -> list[Situation]:
-    return [situation for situation in SITUATIONS if phrase in map(_words_of, situation.ended_by)]
+def _endings_with(phrase: bytes) -> list[_Rule]:
+    rules = []
+    for rank, situation in enumerate(SITUATIONS):
+        for phrases in map(_words_of_sign, situation.ended_by):
+            if phrase in phrases:
+                rules.append(_Rule(rank, phrases, ""))
+    return rules
 
 
 @lru_cache(maxsize=4096)
@@ -186,13 +282,13 @@ def _interpret(longest_phrases: frozenset[bytes]) -> _Meaning:
     for longest in longest_phrases:
         present.update(_phrases_within(longest))
         rules += _rules_with(longest)
-    ends = tuple(situation for phrase in present for situation in _situations_ended_by(phrase))
-    fitting = [(rule.rank, rule.quoted) for rule in rules if rule.phrases <= present]
-    is_routine = any(present.issuperset(map(_words_of, _phrases_of(sign))) for sign in ROUTINE)
-    if not fitting or is_routine:
-        return _Meaning(None, "", ends)
-    rank, phrase = min(fitting)
-    return _Meaning(SITUATIONS[rank], phrase, ends)
+    ends = frozenset(rule.rank for phrase in present for rule in _endings_with(phrase) if rule.phrases <= present)
+    is_working = not present.isdisjoint(_words_of_sign(WORKING))
+    fitting = [rule for rule in rules if rule.phrases <= present]
+    if fitting and not any(map(present.issuperset, map(_words_of_sign, ROUTINE))):
+        best = min(fitting, key=lambda rule: (not rule.is_overriding, rule.rank, rule.quoted))
+        return _Meaning(best.rank, best.quoted, ends, is_working=False)
+    return _Meaning(_NO_RANK, "", ends, is_working)
 
 
 def _quote(line: bytes, phrase: str) -> str:

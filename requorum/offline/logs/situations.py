@@ -1,21 +1,55 @@
 """The situations that a message can show. The outage guide's table of symptoms is generated from them.
 
 Invariant: a log may be old, incomplete or from another cluster, so no advice here changes anything without asking.
+Each phrase is printed by etcd 3.2 or later, by its host or by one of its clients. Find a new one in that program first.
 """
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass
 
 from requorum.common.parsing import etcd_messages as messages
 from requorum.remote.probes.disk import FULL_DISK_ERRORS
 
 Sign = str | tuple[str, ...]
-"""A phrase, or several that must all be in one line. Only whole words count, and not their case or punctuation."""
+"""A phrase, or several that must all be in one line. Only whole words count, and not their case or punctuation.
+
+The exception is a single word with a colon, such as `panic: `, which a stack frame has without the colon.
+"""
 
 PLAN = "requorum plan -i prod.yaml"
 CHECK = "requorum check -i prod.yaml"
 RECOVER = "requorum recover -i prod.yaml"
+
+_READY = ("ready to serve client requests", "data store connection OK", "Connection to etcd is ready")
+_LOADED = (*_READY, "now serving peer/client/metrics", "starting server... [version")
+"""etcd has accepted its settings and read its data, but may lack quorum."""
+_RECONNECTED = (*_READY, "no action. I am", "reconnected to etcd")
+"""Patroni and APISIX say this when etcd answers them."""
+_SERVES = (*messages.HAS_LEADER, "became leader at term", *_RECONNECTED)
+_PEER_SETTLED = (
+    "became active",
+    "established TCP streaming connection",
+    "established a TCP streaming connection",
+    "stopped remote peer",
+    "stopped peer",
+    "closed etcd server",
+    "skipped leadership transfer",
+)
+WORKING = (
+    *_SERVES,
+    "became active",
+    "finished scheduled compaction",
+    "saved snapshot",
+    "removed remote peer",
+    "removed peer",
+    "added member",
+)
+"""The phrases of a cluster at work. Only a log that has one can show that a warning is old or occasional."""
+NEW_ELECTION = "is starting a new election"
+HARMLESS = sys.maxsize
+"""The `repeats` of a situation that is no fault of a working cluster, however frequent it is."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -30,8 +64,14 @@ class Situation:
     """Relative to docs/guides."""
     signs: tuple[Sign, ...]
     command: str = PLAN
-    ended_by: tuple[str, ...] = ()
-    """The phrases that show that it has passed. A healthy start goes through some of these situations."""
+    ended_by: tuple[Sign, ...] = _READY
+    """The signs that it has passed. A healthy start goes through some of these situations."""
+    repeats: int = 0
+    """If its messages repeat for as long as it lasts, how many recent lines make it current. Otherwise 0."""
+    overriding: tuple[Sign, ...] = ()
+    """Further signs, which decide a line even if it also fits a situation of a higher rank."""
+    is_indirect: bool = False
+    """It is seen from outside etcd, so only etcd's own log can tell the cause."""
 
 
 def _each_with(phrases: tuple[str, ...], *contexts: str) -> list[Sign]:
@@ -44,10 +84,12 @@ ROUTINE: tuple[Sign, ...] = (
     "cannot monitor file descriptor usage",
     ("compaction:<revision", "has been compacted"),  # Two compactors have chosen the same revision.
     ("failed to lock file", "already locked"),  # The purge has reached a WAL segment that is still in use.
+    "alarm disarmed",
+    "OOMKilled: false",
+    # The API server dials every endpoint, and cancels the connections that it does not need.
+    *_each_with(("addrConn.createTransport failed",), "operation was canceled", "context canceled"),
 )
 """A line with one of these signs shows nothing."""
-_READY = ("ready to serve client requests", "etcd data store connection OK")
-_SERVES = (*messages.HAS_LEADER, *_READY)
 _MISSING = ("no such file or directory",)
 _CRASHES = "repairs.md#a-member-that-crashes-on-its-data"
 _FAILS = "repairs.md#a-member-that-fails-to-start"
@@ -98,26 +140,41 @@ SITUATIONS = (
             "cannot access data directory", "cannot access member directory", "cannot write to member directory",
             "cannot write to WAL directory", "error listing data dir",
         ),
+        ended_by=_LOADED,
     ),
     Situation(
         "out-of-memory", "etcd lacks memory", ("out of memory",),
         "Raise the memory limit of etcd's unit or container, or free memory on the host.",
-        _FAILS, (*messages.NO_MEMORY, "OOMKilled", "oom-kill", "OOM killer"),
+        _FAILS, (*messages.NO_MEMORY, "OOMKilled", "oom-kill", "OOM killer", "failed to reserve page summary memory"),
+        ended_by=_LOADED,
     ),
     Situation(
         "open-files", "etcd lacks file descriptors", ("too many open files",),
         "Clients may hold too many connections. Find those clients, or raise etcd's limit on open files.",
         _NOT_SERVING, (*messages.NO_FILES, "of file descriptors are used", "of the file descriptor limit is used"),
+        repeats=1,
+    ),
+    Situation(
+        "cannot-execute", "The host cannot run etcd's program", ("status=203/EXEC",),
+        "The program, user or directory that the unit or container names is missing or unusable. Correct that. The data "
+        "is not at fault.",
+        _FAILS,
+        (
+            "status=203/EXEC", "status=217/USER", "status=200/CHDIR", "exec format error", "executable file not found",
+            "Refusing to run etcd on unsupported",
+        ),
+        ended_by=_LOADED, overriding=("Failed at step", "Failed to locate executable"),
     ),
     Situation(
         "already-running", "Another process has etcd's port or files", ("address already in use",),
-        "Another etcd may still be running on this host. The plan names the process that has the port.",
+        "Another etcd may still be running on this host. The plan names the process that has the port. etcd also "
+        "reports a locked database if it only takes long to open.",
         _FAILS,
         (
             *messages.LOCKED, "address already in use", "another etcd process is using", "db file is flocked",
-            "waiting for it to exit",
+            "waiting for it to exit", *_each_with(("failed to open database", "cannot open database at"), "timeout"),
         ),
-        ended_by=_READY,
+        ended_by=(*_LOADED, "opened backend db"),
     ),
     Situation(
         "quota-full", "The database has reached its quota", ("database space exceeded", "NOSPACE"),
@@ -125,6 +182,7 @@ SITUATIONS = (
         "and defragment the database, and then disarm the alarm.",
         "repairs.md#a-full-quota-nospace",
         ("database space exceeded", "NOSPACE", "etcdserver: no space", "exceeded backend quota"),
+        ended_by=(("alarm disarmed", "NOSPACE"),),
     ),
     Situation(
         "snapshot-damaged", "A backup fails its checksum", ("snapshot missing hash",),
@@ -142,6 +200,7 @@ SITUATIONS = (
             *messages.DATABASE_BEHIND_SNAPSHOT, "snapshot file doesn't exist", "failed to find [SNAPSHOT-INDEX]",
             "of the backend is missing", "does not match with snapshot", "database snapshot file path error",
         ),
+        ended_by=_LOADED,
     ),
     Situation(
         "database-damaged", "The database is damaged", ("failed to get all reachable pages", "invalid database"),
@@ -151,9 +210,10 @@ SITUATIONS = (
             *messages.DAMAGED_DATABASE, "failed to get all reachable pages", "already freed", "self identifies as",
             "failed to open database", "cannot open database at", "file size too small", "cannot find rev",
             "range failed to find revision pair", "failed to recover store from backend", "unexpected fault address",
-            "fatal error: fault", "SIGBUS", "bytesToRev", "invalid revision length", "cannot unmarshal event",
+            "fatal error: fault", "SIGBUS", "invalid revision length", "cannot unmarshal event",
             "failed to unmarshal mvccpb", "unexpected type/flags", "circular dependency occurred",
         ),
+        ended_by=_LOADED,
     ),
     Situation(
         "wal-damaged", "The WAL is damaged", ("crc mismatch", "wal: file not found"),
@@ -166,6 +226,7 @@ SITUATIONS = (
             "do not increase continuously", "corrupted snapshot file", "snap file is corrupt", "snap: empty snapshot",
             "failed to read a snap file", "missing log entry", "is out of range [prevApplied",
         ),
+        ended_by=_LOADED,
     ),
     Situation(
         "entries-lost", "A member has lost writes", ("tocommit is out of range",),
@@ -182,22 +243,24 @@ SITUATIONS = (
             *messages.DIVERGED, "data inconsistency", "corrupt cluster", ("CORRUPT", "alarm"), "hash mismatch",
             "found different hash values", "mismatched hashes", "same compact revision then hashes must match",
         ),
+        ended_by=(("alarm disarmed", "CORRUPT"), "initial corruption checking passed"),
     ),
     Situation(
         "cluster-id-mismatch", "Members belong to different clusters", ("cluster ID mismatch",),
         "A member has probably started without its data, or was restored or forced by itself. Keep the data on every "
         "host, because the log does not show which is right. The plan compares the hosts' data.",
         "repairs.md#after-a-manual-recovery-attempt",
-        ("cluster ID mismatch", "streaming request ignored (ID mismatch", "ignored streaming request; ID mismatch"),
+        ("cluster ID mismatch", "remote cluster ID is different", "Etcd Cluster ID changed"),
+        ended_by=_RECONNECTED, repeats=1,
     ),
     Situation(
-        "member-removed", "The member was removed", ("permanently removed", "because it was removed"),
+        "member-removed", "The member was removed", ("permanently removed",),
         "A removed member cannot return with its old data. Keep that data, whatever etcd's message says. The plan shows "
         "how the host would join as a new member.",
         _VERDICT,
         (
-            *messages.REMOVED, "permanently removed", "used by this member must be removed", "from removed member",
-            "because it was removed", "since it was removed", "tombstone file has been detected",
+            *messages.REMOVED, "permanently removed", "used by this member must be removed",
+            "remote member ID is different", "tombstone file has been detected",
             "node has been removed from the cluster",
         ),
     ),
@@ -206,7 +269,14 @@ SITUATIONS = (
         "The cluster knows this member, but its data directory is empty. Check that the right disk is mounted there. "
         "The plan looks for the data, and otherwise shows how the host would join as a new member.",
         "repairs.md#deleted-or-misplaced-data",
-        (*messages.BOOTSTRAPPED, "already bootstrapped", "member_id: no such file"),
+        messages.BOOTSTRAPPED,
+        ended_by=_LOADED,
+    ),
+    Situation(
+        "member-id-missing", "A start script lacks the member's ID", ("bad member ID arg",),
+        "Older Bitnami images keep the ID in the file `member_id`, and fail if that is missing or empty. The data may be "
+        "intact, so keep the volume. The plan compares it with the member list.",
+        "statefulset.md", ("member_id: no such file", "bad member ID arg"), ended_by=_LOADED,
     ),
     Situation(
         "address-changed", "The host's address has changed", ("cannot assign requested address",),
@@ -223,15 +293,24 @@ SITUATIONS = (
         (
             "cannot be downgraded", "invalid downgrade", "lower than determined cluster version", "version is too low",
             "incompatible with current running cluster", "server version incompatible", "version incompatibility",
-            "remote member is not compatible", "the running cluster version", "unsupported storage version",
+            "remote member is not compatible", "the running cluster version",
             "cannot downgrade storage", "illegal v2store content", "disallowed custom content in v2store",
+            ("etcd cluster version", "is less than the required version"),
         ),
+    ),
+    Situation(
+        "bootstrap-data-differs", "The credentials of k3s do not fit its data",
+        ("encrypted with different token", "newer than datastore"),
+        "k3s or RKE2 has another token or other certificates than the ones that are stored in etcd. The data is not "
+        "damaged. Use the token from the time of that data, and copy any file that the message names before you touch it.",
+        "k3s.md", ("encrypted with different token", "newer than datastore"),
     ),
     Situation(
         "certificate-expired", "A certificate has expired", ("x509: certificate has expired",),
         "A wrong clock causes the same message, so check the clocks first. The plan names etcd's expired certificates, "
         "and shows which of them Requorum can replace.",
         _CERTIFICATES, ("certificate has expired", "not yet valid", "expired certificate", "certificate expired"),
+        ended_by=_RECONNECTED, repeats=1,
     ),
     Situation(
         "certificate-wrong", "A certificate is rejected",
@@ -247,6 +326,7 @@ SITUATIONS = (
             "KeyFile and CertFile", "failed to find any PEM data", "certificate verify failed", "x509: certificate",
             "client certificate authentication failed", "crt: no such file", "pem: no such file", "key: no such file",
         ),
+        ended_by=_RECONNECTED, repeats=1,
     ),
     Situation(
         "scheme-mismatch", "Only one side uses TLS", ("does not look like a TLS handshake",),
@@ -254,13 +334,26 @@ SITUATIONS = (
         _NOT_SERVING,
         (
             "does not look like a TLS handshake", "HTTP response to HTTPS client", "HTTP request to an HTTPS server",
-            "malformed HTTP response", "oversized record received", "error reading server preface",
+            "malformed HTTP response", "oversized record received", "error reading server preface", "wrong version number",
         ),
         command=CHECK,
+        ended_by=_RECONNECTED, repeats=3,
+    ),
+    Situation(
+        "name-unresolved", "A host name does not resolve", ("no such host",),
+        "Check the name and the DNS server. The name of a pod or container also vanishes while that is down. The plan "
+        "shows which members run, and whether they have quorum.",
+        _VERDICT,
+        (
+            "no such host", "server misbehaving", "failed to resolve URL Host", "failed resolving host",
+            "could not resolve host", "failed to resolve host", "Name or service not known", "dial tcp: lookup",
+            "Temporary failure in name resolution", "Headless service domain does not have an IP",
+        ),
+        ended_by=(*_RECONNECTED, *_PEER_SETTLED, "resolved URL Host"), repeats=5,
     ),
     Situation(
         "join-failed", "A member cannot join",
-        ("member count is unequal", "error validating peerURLs", "failed to find remote peer in cluster"),
+        ("member count is unequal", "error validating peerURLs"),
         "The member's settings do not fit the member list, or the cluster cannot accept it now. Make no more changes to "
         "the member list by hand. The plan compares it with the hosts.",
         _VERDICT,
@@ -270,10 +363,10 @@ SITUATIONS = (
             "Peer URLs already exists", "peerURL exists", "member ID already exist", "too many learner members",
             "not enough started members", "etcdserver: unhealthy cluster", "reconfigure breaks active quorum",
             "duplicate node name found", "can only promote a learner member", "not supported for learner",
-            "failed to find member", "failed to find remote peer in cluster", "failed to find local node",
+            "Failed to add self to cluster", "membership: ID exists", "membership: ID not found",
             "etcdserver: member not found", "removed all voters",
         ),
-        ended_by=(*_READY, "promote member", "promoted member", "became active"),
+        ended_by=(*_READY, "promote member", "promoted member", "became active", "added member"), repeats=1,
     ),
     Situation(
         "settings-wrong", "etcd rejects its settings", ("error verifying flags", "couldn't find local name"),
@@ -283,10 +376,28 @@ SITUATIONS = (
             *messages.BAD_FLAGS, "couldn't find local name", "conflicting environment variable", "but missing from",
             "initial-cluster must include", "error setting up initial cluster", "has duplicate url",
             "expected IP in URL for binding", "is required when --listen-client-urls", "to match --initial-cluster",
-            "multiple discovery or bootstrap flags", "forgot to set", "is not a valid flag", "URL scheme must be",
+            "multiple discovery or bootstrap flags", "is not a valid flag", "URL scheme must be",
             "URL address does not have the form", "failed to load environment files",
+            "forgot to set --initial", "should be at least as 5 times as", "is too long, and should be set less than",
+            "must be provided for client url", "unknown auto-compaction-mode", "error parsing CompactionRetention",
+            "initial cluster unset", "URL must not contain a path", "--logger=capnslog is removed",
+            ("invalid value", "for flag"), ("invalid value", "for ETCD_"), "invalid boolean value",
+            "ETCD_ROOT_PASSWORD environment variable is empty",
         ),
-        ended_by=_READY,
+        ended_by=_LOADED,
+    ),
+    Situation(
+        "restore-failed", "A restore cannot begin", ("not empty or could not be read",),
+        "The snapshot is missing, or the directory to restore into already has data. Keep that data, which may be newer "
+        "than any snapshot. The plan shows whether a restore is needed.",
+        "backup-and-restore.md#restore",
+        ("not empty or could not be read", "There was no snapshot to restore", "snapshot path does not exist"),
+    ),
+    Situation(
+        "killed", "etcd was killed", ("status=9/KILL",),
+        "The kernel kills a process if memory runs out, and systemd does if it takes too long to stop. The kernel's log "
+        "shows the first case. The plan shows whether the member can start.",
+        _FAILS, ("status=9/KILL", "signal=KILL"), ended_by=_LOADED,
     ),
     Situation(
         "login-refused", "etcd refuses a login", ("user name is empty", "invalid auth token"),
@@ -297,13 +408,22 @@ SITUATIONS = (
             "etcdserver: permission denied", "auth: permission denied", "user name is empty", "user name not found",
             "invalid auth token", "invalid user ID or password", "etcdserver: authentication failed",
             "auth: authentication failed", "insufficient credentials", "revision of auth store is old",
+            "Etcd3 authentication failed", "old revision of auth store",
         ),
         command=CHECK,
+        ended_by=_RECONNECTED, repeats=5,
     ),
     Situation(
         "clock-skew", "The clocks differ", ("high clock drift",),
         "Synchronize the hosts' clocks. A slow network or an overloaded member can cause the same message.",
         _VERDICT, ("clock difference against peer", "high clock drift"), command=CHECK,
+        repeats=1,
+    ),
+    Situation(
+        "disk-slow", "The disk is slow", ("slow fdatasync", "sync duration of"),
+        "A write to the WAL took more than a second, which can cause elections and timeouts. Find what else uses the "
+        "disk, or give etcd a faster one. A recovery does not make etcd faster.",
+        _NOT_SERVING, ("slow fdatasync", "sync duration of"), command=CHECK, repeats=2,
     ),
     Situation(
         "no-leader", "Quorum may be lost", ("no leader", "failed to publish local member"),
@@ -311,11 +431,22 @@ SITUATIONS = (
         "starting them is enough, or whether the cluster has to be recovered.",
         _VERDICT,
         (
-            *messages.NO_LEADER, "lost leader", "quorum is not active", "became pre-candidate", "became candidate",
-            "sent MsgVote request", "sent MsgPreVote request", "lost quorum", "quorum lost",
-            "not adding self to cluster",
+            *(phrase for phrase in messages.NO_LEADER if phrase != NEW_ELECTION), "quorum is not active",
+            "not adding self to cluster", "Cluster not responding", "no enough active endpoints",
+            "the cluster will try to recover on", "etcd cluster needs at least 50% and above healthy nodes",
         ),
-        ended_by=_SERVES,
+        ended_by=_SERVES, repeats=1,
+    ),
+    Situation(
+        "member-unknown", "The members' lists differ", ("failed to find remote peer in cluster",),
+        "This is normal for some seconds while a member joins or stops. If it continues, a host runs another member than "
+        "its peers expect. The plan compares the member list with the hosts.",
+        _VERDICT,
+        (
+            "failed to find member", "failed to find remote peer in cluster", "failed to find local node",
+            "streaming request ignored (ID mismatch", "ignored streaming request; ID mismatch",
+        ),
+        ended_by=(*_READY, *_PEER_SETTLED, "added member"), repeats=20,
     ),
     Situation(
         "peer-unreachable", "A peer is unreachable", ("prober detected unhealthy status", "health check for peer"),
@@ -326,27 +457,28 @@ SITUATIONS = (
             "failed to reach the peerURL", "became inactive", "failed to get cluster response",
             "could not get cluster response", "cannot get the version of member", ("failed to dial", "on stream"),
             "lost TCP streaming connection", "lost the TCP streaming connection", "sending buffer is full",
-            "failed to resolve URL Host", "failed resolving host", "could not resolve host",
+            "failed to get version", "failed hash kv request", *_each_with(("failed to read", "failed to write"), "on stream"),
         ),
-        ended_by=("became active", "closed etcd server", "skipped leadership transfer"),
+        ended_by=_PEER_SETTLED, repeats=5,
     ),
     Situation(
-        "slow", "The disk or network is slow", ("apply request took too long", "slow fdatasync", "sync duration of"),
+        "slow", "The disk or network is slow", ("apply request took too long",),
         "A few of these warnings are harmless. If they are frequent, look at the disk's latency, the CPU and the "
         "network. A recovery does not make etcd faster.",
         _NOT_SERVING,
         (
             "request took too long", "apply entries took too long", ("took too long", "to execute"),
-            "slow fdatasync", "sync duration of", "failed to send out heartbeat on time",
+            "failed to send out heartbeat on time",
             "server is likely overloaded", "etcdserver: too many requests", "a tick missed to fire",
             "ignored out-of-date read index response",
         ),
         command=CHECK,
+        repeats=20,
     ),
     Situation(
         "timeouts", "Requests time out", ("request timed out", "context deadline exceeded"),
         "This is a consequence. A member may be down or overloaded, or the cluster may have lost quorum. The client may "
-        "also have the wrong endpoint or certificate. The plan examines the members. Their own logs usually name the cause.",
+        "also have the wrong endpoint or certificate. The plan examines the members.",
         _VERDICT,
         (
             "request timed out", "deadline exceeded", "DeadlineExceeded", "etcdserver: leader changed",
@@ -354,44 +486,122 @@ SITUATIONS = (
             "unhealthy cluster", "is unhealthy", "etcd failed: reason withheld", "serving /health false",
             "/health error", "cluster is not healthy", "failed to test data store connection",
             "failed to test etcd connection", "failed to get etcd status", "waiting for etcd server to become available",
+            "etcd-readiness failed",
         ),
-        ended_by=_READY,
+        ended_by=_SERVES, repeats=5, is_indirect=True,
     ),
     Situation(
         "not-listening", "A client cannot reach etcd", ("connection refused",),
         "If the address is etcd's, then etcd is stopped, keeps crashing or listens elsewhere. The plan examines the "
-        "members. Their own logs usually name the cause.",
+        "members.",
         "repairs.md#stopped-members",
         (
-            "connection refused", "no route to host", ("i/o timeout", "dial"), "no such host", "etcdserver: server stopped",
+            "connection refused", "no route to host", ("i/o timeout", "dial"), "etcdserver: server stopped",
             "cluster is unavailable or misconfigured", "addrConn.createTransport failed", "no available endpoints",
-            "unable to create storage backend", "failed to start etcd", "job for etcd.service failed",
-            "etcd.service: failed with result", "etcd.service: main process exited", ("CrashLoopBackOff", "etcd"),
+            "unable to create storage backend", "network is unreachable",
         ),
-        ended_by=(*_SERVES, "became active"),
+        ended_by=(*_SERVES, *_PEER_SETTLED), repeats=3, is_indirect=True,
     ),
     Situation(
-        "crash", "etcd has crashed", ("panic",),
+        "client-failed", "A client cannot use etcd", ("DCS is not accessible", "no healthy etcd endpoint available"),
+        "The client's error does not tell the cause. etcd may be down, slow or without quorum, or the client may have the "
+        "wrong endpoint or certificate. The plan examines the members.",
+        _VERDICT,
+        (
+            # Patroni
+            "DCS is not accessible", "Error communicating with DCS", "failed to update leader lock", "waiting on etcd",
+            "No more machines in the cluster", "Failed to get list of machines", "Could not get the list of servers",
+            "Etcd is not responding properly", "Exceeded retry deadline", "EtcdConnectionFailed", "watchprefix failed",
+            "Failed to keepalive/grant lease", ("Request to server", "MaxRetryError"), ("Request to server", "timed out"),
+            # APISIX
+            "no healthy etcd endpoint available", "all etcd nodes are unavailable", "failed to fetch data from etcd",
+            "none of the configured etcd works well", "request etcd endpoint", ("update endpoint", "to unhealthy"),
+            "failed to create etcd instance", "watchdir err", "got malformed version message",
+            "got malformed key-put message", "gRPC gateway is not enabled in etcd",
+            # Milvus
+            "failed to create etcd client", "disconnected from etcd, process will exit", "disconnected from etcd and exited",
+            "connection lost detected, shuting down", "failed to connect to etcd", "init with etcd failed",
+            # Kubernetes and k3s
+            "error getting data from etcd", "etcd client connection not yet established", "error syncing endpoints with etcd",
+            "could not retrieve the list of etcd endpoints", "Failed to get member list from etcd cluster",
+            "timeout waiting for etcd cluster to be available",
+        ),
+        ended_by=_RECONNECTED, repeats=1, is_indirect=True, overriding=("lost leader lock",),
+    ),
+    Situation(
+        "api-server-down", "Kubernetes' API server does not answer", ("did you specify the right host or port",),
+        "The API server cannot work without etcd, but this error can have other causes, such as a wrong kubeconfig. The "
+        "plan shows whether etcd is at fault.",
+        "outage.md#on-kubeadm",
+        ("did you specify the right host or port", "unable to return a response in the time allotted", "leaderelection lost"),
+        repeats=1, is_indirect=True,
+    ),
+    Situation(
+        "crash", "etcd or its client has crashed", ("panic:",),
         f"The message does not name the cause, which may be damaged data. {_KEEP_FILES}",
-        _FAILS, ("panic", "level=fatal", "discovery failed", "SIGSEGV", "failed to nodeToMember"),
+        _FAILS, ("panic: ", "level=panic", "level=fatal", "discovery failed", "SIGSEGV", "failed to nodeToMember"),
+        ended_by=_LOADED,
+    ),
+    Situation(
+        "service-failed", "etcd's service has failed", ("etcd.service: Failed with result",),
+        "systemd or the kubelet reports only that etcd has exited or is not ready. The plan looks for the cause.",
+        _FAILS,
+        (
+            "failed to start etcd", "job for etcd.service failed", "etcd.service: failed with result",
+            "etcd.service: main process exited", "etcd.service: start operation timed out",
+            "etcd.service: start request repeated too quickly",
+            *_each_with(("CrashLoopBackOff", "Back-off restarting failed container"), "etcd"),
+        ),
+        ended_by=(*_LOADED, *_SERVES, "became active"), is_indirect=True,
+    ),
+    Situation(
+        "election", "The leader is changing", (NEW_ELECTION,),
+        "One election is routine, as when a member stops or starts. If elections repeat without a result, the member "
+        "cannot reach a majority.",
+        _VERDICT,
+        (
+            NEW_ELECTION, "lost leader", "became pre-candidate", "became candidate", "sent MsgVote request",
+            "sent MsgPreVote request",
+        ),
+        command=CHECK, ended_by=(*_SERVES, "closed etcd server", "stopped peer"), repeats=20,
+        overriding=("leadership transfer failed", "failed to transfer leadership"),
+    ),
+    Situation(
+        "peer-removed", "A removed peer is still running", ("because it was removed",),
+        "This member is not at fault. It refuses a peer that is no longer a member, which is normal just after a removal. "
+        "If it continues, the plan shows how that host would join again.",
+        _VERDICT, ("because it was removed", "since it was removed", "from removed member"),
+        ended_by=(*_READY, "removed remote peer", "removed peer", "added member"), repeats=20,
+    ),
+    Situation(
+        "lease-expired", "A client's lease has expired", ("requested lease not found",),
+        "The client did not renew its lease in time, and needs a new one. If that is frequent, etcd or the client is slow.",
+        _VERDICT, ("lease not found", "Our lease disappeared from Etcd"),
+        command=CHECK, ended_by=_RECONNECTED, repeats=20, is_indirect=True,
     ),
     Situation(
         "revision-gone", "A client wants an unavailable revision", ("required revision has been compacted",),
         "This is normal after a compaction, and the client has to list its keys again. If it continues after a restore, "
         "restart the client, because its cache no longer fits the data.",
         "../design/revision-bump.md",
-        ("required revision has been compacted", "is a future revision", "too large resource version"),
+        (
+            "required revision has been compacted", "is a future revision", "too large resource version",
+            "too old resource version", "etcd compacted, compact_revision", "received smaller revision",
+        ),
         command=CHECK,
+        repeats=20,
     ),
     Situation(
         "request-too-large", "A request is too large", ("request is too large",),
         "The cluster is not at fault. Make the request smaller, or raise etcd's `max-request-bytes` or `max-txn-ops`.",
         _VERDICT, ("request is too large", "message larger than max", "too many operations in txn"), command=CHECK,
+        repeats=3,
     ),
     Situation(
         "connection-closed", "A client has hung up", ("rejected connection ... EOF",),
         "This is harmless if it comes from a probe that only opens the port. Otherwise, read that client's log.",
         _VERDICT, ("rejected connection",), command=CHECK,
+        repeats=HARMLESS,
     ),
 )
 # fmt: on

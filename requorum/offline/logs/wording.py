@@ -15,6 +15,13 @@ _INVENTORY = """\
 If you have no inventory yet, first write one from a host that has its data:
   requorum init --from-host root@HOST -o prod.yaml
 For a StatefulSet, give `--statefulset NAMESPACE/NAME` instead of `--from-host`."""
+_OWN_LOG = """\
+etcd's own log usually names the cause. Give `requorum explain` the output of
+one of these commands, for each member:
+  journalctl -u etcd -n 5000       # for k3s: -u k3s
+  crictl logs CONTAINER 2>&1       # kubeadm, RKE2: crictl ps -a --name etcd
+  kubectl logs -n NAMESPACE POD    # after a crash, add --previous
+  docker logs CONTAINER 2>&1"""
 
 
 def page_of(situation: Situation) -> str:
@@ -24,8 +31,16 @@ def page_of(situation: Situation) -> str:
 def describe_findings(findings: Sequence[Finding]) -> str:
     """Return the likeliest situation with its advice, and then the others in short."""
     current = [finding for finding in findings if not finding.has_ended]
+    past = [finding for finding in findings if finding.has_ended]
+    blocks = _describe_current(current)
+    if past:
+        blocks.append("\n  ".join(["Past or only occasional, if this is the log of one member:", *map(_name, past)]))
+    return "\n\n".join(blocks)
+
+
+def _describe_current(current: Sequence[Finding]) -> list[str]:
     if not current:
-        return f"{NOTHING}\nTo examine the cluster itself, run:\n  {PLAN}\n\n{_INVENTORY}"
+        return [f"{NOTHING}\nTo examine the cluster itself, run:\n  {PLAN}", _INVENTORY]
     likeliest = current[0].situation
     advice = textwrap.fill(likeliest.advice, 80, break_on_hyphens=False)
     blocks = [
@@ -33,13 +48,21 @@ def describe_findings(findings: Sequence[Finding]) -> str:
         f"{advice}\nSee {page_of(likeliest)}",
         f"Run next:\n  {likeliest.command}\n{_INVENTORY}",
     ]
+    if likeliest.is_indirect:
+        blocks.append(_OWN_LOG)
     if current[1:]:
         blocks.append("The log also shows these situations, with causes before consequences:")
     for finding in current[1:]:
         blocks.append(f"{_describe(finding)}\n  See {page_of(finding.situation)}")
-    return "\n\n".join(blocks)
+    return blocks
 
 
 def _describe(finding: Finding) -> str:
+    return f"{_name(finding)}\n  > {finding.line}"
+
+
+def _name(finding: Finding) -> str:
     lines = "1 line" if finding.count == 1 else f"{finding.count:,} lines"
-    return f"{finding.situation.title} ({lines})\n  > {finding.line}"
+    if finding.file:
+        lines += f" in {finding.file}"
+    return f"{finding.situation.title} ({lines})"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gzip
+import importlib
 import io
 import json
 import random
@@ -17,6 +19,7 @@ import pytest
 
 from requorum import cli
 from requorum.common import bundle
+from requorum.offline.backups.file_types import DECOMPRESSORS
 from requorum.offline.logs.scan import scan
 from requorum.offline.logs.situations import SITUATIONS, Situation
 
@@ -42,6 +45,19 @@ settings-wrong {"level":"fatal","msg":"discovery failed","error":"couldn\u0027t 
 slow W | etcdserver: read-only range request "key:\"/a\" " with result "size:5" took too long (1.2s) to execute
 no-leader E | etcdserver: publish error: etcdserver: request timed out
 timeouts {"level":"warn","msg":"waiting for ReadIndex response took too long, retrying","sent-request-id":1}
+member-unknown {"level":"warn","msg":"ignored streaming request; ID mismatch","remote-peer-id-from":"37"}
+peer-removed W | rafthttp: rejected the stream from peer 3760a4ec since it was removed
+election {"level":"warn","msg":"leadership transfer failed","error":"etcdserver: unhealthy cluster"}
+bootstrap-data-differs level=fatal msg="bootstrap data already found and encrypted with different token"
+name-unresolved {"msg":"prober detected unhealthy status","error":"dial tcp: lookup a on 192.0.2.1:53: no such host"}
+cannot-execute etcd.service: Main process exited, code=exited, status=203/EXEC
+killed etcd.service: Main process exited, code=killed, status=9/KILL
+already-running {"level":"info","msg":"db file is flocked by another process, or taking too long"}
+out-of-memory {"level":"panic","msg":"failed to open database","error":"cannot allocate memory"}
+client-failed INFO: demoted self because DCS is not accessible and I was a leader
+client-failed [lua] config_etcd.lua:65: no healthy etcd endpoint available, next retry after 2s
+slow {"msg":"apply request took too long","request":"key:\"/pods/oom-killer\" range_end:\"/pods/out-of-memory\" "}
+timeouts Probe failed: Get "http://127.0.0.1:2381/health?exclude=NOSPACE": context deadline exceeded
 crash {"level":"panic","msg":"a message that no situation has"}
 peer-unreachable W | rafthttp: health check for peer b5f5 could not connect: dial tcp 192.0.2.1:2380: connection refused
 """
@@ -56,6 +72,7 @@ HEALTHY_START = b"""\
 {"level":"info","msg":"initial corruption checking passed; no corruption"}
 {"level":"info","msg":"ready to serve client requests"}
 """
+ELECTION = b"8e9e is starting a new election at term 2\n"
 Pipe = Callable[[bytes], None]
 
 
@@ -76,7 +93,7 @@ def test_a_reported_message_is_recognized(sample: str) -> None:
 
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda situation: situation.name)
 def test_each_sign_and_example_shows_its_own_situation(situation: Situation) -> None:
-    for sign in (*situation.signs, *situation.examples):
+    for sign in (*situation.signs, *situation.overriding, *situation.examples):
         line = sign if isinstance(sign, str) else " and ".join(sign)
         assert current_names(line.replace("%d", "7").encode()) == [situation.name], line
     assert (bundle.ROOT / "docs/guides" / situation.page.partition("#")[0]).is_file()
@@ -111,7 +128,8 @@ def test_a_healthy_start_is_no_fault(pipe: Pipe, capsys: pytest.CaptureFixture[s
     pipe(HEALTHY_START)
     assert cli.main(["explain", "-"]) == 1
     assert capsys.readouterr().out.startswith("Requorum recognizes no current fault")
-    assert current_names(HEALTHY_START, HEALTHY_START.splitlines()[3]) == ["no-leader"]
+    assert current_names(HEALTHY_START, ELECTION) == []
+    assert current_names(HEALTHY_START, ELECTION, ELECTION) == ["no-leader"]
 
 
 @pytest.mark.parametrize("release", ["3.2", "3.3", "3.4", "3.5", "3.6"])
@@ -125,8 +143,96 @@ def test_snapshots_purges_and_compactions_are_no_fault(release: str) -> None:
 
 def test_a_peer_that_has_restarted_is_no_failed_join() -> None:
     stopping = b"E | rafthttp: failed to dial 205e on stream Message (peer 205e failed to find local node 9116)\n"
-    assert current_names(stopping) == ["join-failed"]
+    assert current_names(stopping) == ["member-unknown"]
     assert current_names(stopping, b"I | rafthttp: peer 205e4d66cb5bdf82 became active") == []
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        b"E | etcdmain: forgot to set Type=notify in systemd service file?",
+        b"go.etcd.io/etcd/wal/walpb.(*Record).Unmarshal(0xc0)\n\truntime/panic.go:884\nbbolt.(*DB).freepages(0x1)",
+        b'{"level":"info","msg":"a setting","no-leader":false}',
+        b"Failed to test etcd connection: context deadline exceeded\nConnection to etcd is ready",
+        b"member 8e has already been bootstrapped\n" + HEALTHY_START,
+        b'database space exceeded\n{"msg":"alarm disarmed","alarm":"NOSPACE"}',
+        b"peer 37 became inactive\nstopped peer 37\nremoved peer 37\nrejected the stream since it was removed",
+        b"ERROR: Error communicating with DCS\nINFO: no action. I am (a), the leader with the lock",
+        HEALTHY_START + b"apply request took too long\n" * 3,
+    ],
+)
+def test_no_fault_is_current(log: bytes) -> None:
+    assert current_names(log) == []
+    assert current_names(*log.splitlines(keepends=True)) == []
+
+
+def test_an_alarm_outlasts_a_restart_and_another_alarm() -> None:
+    assert current_names(b"alarm:NOSPACE\n", HEALTHY_START, b"alarm disarmed CORRUPT") == ["quota-full"]
+
+
+def test_a_slow_disk_causes_elections_but_slow_requests_follow_them() -> None:
+    log = b"slow fdatasync\n" + ELECTION + b"apply request took too long\n"
+    assert current_names(HEALTHY_START, log * 20) == ["disk-slow", "no-leader", "slow"]
+
+
+@pytest.mark.parametrize(
+    ("warned", "worked", "names"),
+    [
+        ("2026-01-01T10:00:00Z", "2026-01-01T10:04:00Z", ["clock-skew"]),
+        ("2026-01-01T10:00:00Z", "2026-01-01T10:06:00Z", []),
+        ("Dec 31 23:50:00", "Jan  1 00:10:00", []),
+        ("W0301 10:00:00.1", "I0301 11:00:00.1", []),
+        ("2026-99-01T10:00:00Z", "2027-01-01T10:00:00Z", ["clock-skew"]),
+    ],
+)
+def test_a_warning_that_has_stopped_is_past(warned: str, worked: str, names: list[str]) -> None:
+    assert current_names(f"{warned} high clock drift\n{worked} finished scheduled compaction".encode()) == names
+
+
+def test_the_colours_of_grep_are_ignored() -> None:
+    assert current_names(b"cluster \x1b[01;31m\x1b[KID\x1b[m\x1b[K mismatch") == ["cluster-id-mismatch"]
+
+
+def test_the_error_of_a_client_leads_to_the_log_of_etcd(capsys: pytest.CaptureFixture[str]) -> None:
+    assert cli.main(["explain", "DCS is not accessible"]) == 0
+    assert "journalctl -u etcd" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("module", DECOMPRESSORS.values())
+def test_a_compressed_log_is_read(module: str, pipe: Pipe, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    packed = importlib.import_module(module).compress(HEALTHY_START * 400 + b"crc mismatch\n")
+    (tmp_path / "log").write_bytes(packed)
+    pipe(packed)
+    for word in ("-", str(tmp_path / "log")):
+        assert cli.main(["explain", word]) == 0
+        assert capsys.readouterr().out.startswith("Likely situation: The WAL is damaged (1 line)")
+
+
+def test_each_file_is_judged_by_itself(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "a").write_bytes(b"crc mismatch\n")
+    (tmp_path / "b").write_bytes(b"no space left on device\n" + HEALTHY_START)
+    assert cli.main(["explain", str(tmp_path / "a"), str(tmp_path / "b")]) == 0
+    current, past = capsys.readouterr().out.split("Past or only occasional")
+    assert f"Likely situation: The WAL is damaged (1 line in {tmp_path}/a)" in current
+    assert f"The disk is full (1 line in {tmp_path}/b)" in past
+
+
+UNREADABLE = {
+    "No such file": b"",
+    "damaged or incomplete": gzip.compress(HEALTHY_START)[:-20],
+    "tar archive": gzip.compress(bytes(257) + b"ustar"),
+    "binary journal": b"LPKSHHRH",
+    "requorum inspect": bytes(16) + bytes.fromhex("edda0ced"),
+}
+
+
+@pytest.mark.parametrize("reason", UNREADABLE)
+def test_an_unreadable_log_is_an_error(reason: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    if UNREADABLE[reason]:
+        (tmp_path / "etcd.log").write_bytes(UNREADABLE[reason])
+    with pytest.raises(SystemExit, match=r"^4$"):
+        cli.main(["explain", str(tmp_path / "etcd.log")])
+    assert reason in capsys.readouterr().err
 
 
 def test_empty_input_lists_the_codes(pipe: Pipe, capsys: pytest.CaptureFixture[str]) -> None:

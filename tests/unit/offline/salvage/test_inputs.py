@@ -16,7 +16,7 @@ import pytest
 
 from requorum.cli import main
 from requorum.offline.backups import unpack
-from requorum.offline.backups.encryption import ZSTD
+from requorum.offline.backups.file_types import ZSTD
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.inputs import open_inputs
 from tests.encrypted_backups import encrypt_backup, new_key

@@ -17,7 +17,7 @@ from typing import cast
 from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
-from requorum.offline.backups import unpack as snapshot_unpack
+from requorum.offline.backups.file_types import ZSTD
 from requorum.offline.backups.format import Manifest, SavedFile
 from requorum.remote import Remote
 from requorum.run.snapshots.source import SnapshotSource
@@ -89,7 +89,7 @@ PACKERS: dict[str, Callable[[bytes], bytes]] = {
     "a.gz": gzip.compress,
     "a.xz": lzma.compress,
     "a.bz2": bz2.compress,
-    "a.zst": importlib.import_module(snapshot_unpack.ZSTD).compress,
+    "a.zst": importlib.import_module(ZSTD).compress,
     "a.tar": lambda content: tarred(snapshot=content),
     "a.tgz": lambda content: gzip.compress(tarred(snapshot=gzip.compress(content), pki=gzip.compress(tarred(a=b"a")))),
     "etcd-data.tar.gz": lambda content: gzip.compress(tarred(snapshot=content)),
