@@ -6,6 +6,7 @@ host of the member's peer URL as its name or address.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
@@ -15,6 +16,7 @@ from requorum.cli.init.launching import LaunchOptions
 from requorum.cli.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.cli.init.questions import as_refusal, survey_questions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.threads import read_each
 from requorum.etcd.tls.certificates import is_address
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
@@ -36,6 +38,23 @@ from requorum.remote.prepare import prepare_logins
 from requorum.remote.sudo import uses_sudo
 
 _TRY_ANOTHER = "If the cluster has other members, run the command with another member's host."
+_NO_MEMBER = "initial-cluster also lists hosts that have no member: {hosts}. Add those that should join again."
+_NOT_ASKED = (
+    "initial-cluster also lists hosts that could not be asked: {hosts}. They are not in the member list on {given}, "
+    "but may still run etcd. Add them unless they were removed on purpose."
+)
+_HAS_DATA = (
+    "initial-cluster also lists hosts that have etcd's data or process, but report no members: {hosts}. They are not "
+    "in the member list on {given}. Add them unless they were removed on purpose, because their data may be newer."
+)
+_OTHER_CLUSTER = (
+    "initial-cluster also lists hosts that run a cluster without {given}: {hosts}. If your clients use that cluster, "
+    "run the command with one of its hosts."
+)
+_SPLIT = (
+    "The member list on {given} lacks these hosts, but their running cluster still lists it: {hosts}. It may have been "
+    "restored or forced alone. The inventory has the hosts of both lists, so that a plan can compare their data."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +80,17 @@ class Membership:
     source: str
     """Where the list was found, such as "its data directory"."""
     notes: tuple[str, ...] = ()
+    unlisted: tuple[Peer, ...] = ()
+    """Those that only `initial-cluster` names. Either they have left the cluster, or this host has."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    """What was found on a host that the member list lacks."""
+
+    note: str
+    peers: tuple[Peer, ...] = ()
+    """The members that it adds to the inventory."""
 
 
 def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFacts:
@@ -151,9 +181,7 @@ def find_members(facts: HostFacts) -> Membership:
     peers = [replace(p, name=p.name or next((one.name for one in initial if _is_same(one, p)), "")) for p in peers]
     # The member list may have an outdated name or peer URL for this host, so its settings count too.
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
-    if former := [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in known)]:
-        names = ", ".join(f"{one.name} ({', '.join(one.peer_hosts)})" for one in former)
-        notes.append(f"{setting} also lists hosts that have no member: {names}. Add those that should join again.")
+    unlisted = [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in known)]
     if facts.advisor.implies_control_plane:
         if len(peers) == 1:
             notes.append(
@@ -171,7 +199,64 @@ def find_members(facts: HostFacts) -> Membership:
         return tuple(defined.get(host, host) for host in hosts)
 
     peers = [replace(p, peer_hosts=resolve(p.peer_hosts), client_hosts=resolve(p.client_hosts)) for p in peers]
-    return Membership(tuple(sorted(peers, key=lambda p: (not p.name, p.name, p.peer_hosts))), source, tuple(notes))
+    unlisted = [replace(peer, peer_hosts=resolve(peer.peer_hosts)) for peer in unlisted]
+    return Membership(_in_order(peers), source, tuple(notes), tuple(unlisted))
+
+
+def _in_order(peers: list[Peer]) -> tuple[Peer, ...]:
+    return tuple(sorted(peers, key=lambda peer: (not peer.name, peer.name, peer.peer_hosts)))
+
+
+def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: LaunchOptions) -> Membership:
+    """Ask the hosts that only `initial-cluster` names. After a restore or a force by hand, they run the real cluster."""
+    if not membership.unlisted:
+        return membership
+    source = next(peer for peer in membership.peers if peer.is_source)
+    hosts = {}
+    for peer in membership.unlisted:
+        with suppress(MemberListError):  # It has no address of its own.
+            hosts[peer.name] = draft_from_members(replace(membership, peers=(*membership.peers, peer)), given).etcd[-1]
+    probes = probe_all(list(hosts.values()), _other_user(given))
+
+    def ask(name: str) -> _Answer:
+        if name not in hosts or probes[hosts[name].name].error is not None:
+            return _Answer(_NOT_ASKED)
+        host = probes[hosts[name].name].host
+        try:
+            return _judge_unlisted(_read_source(host, unit, options), source)
+        except ReprovisionedError:
+            return _Answer(_NO_MEMBER)
+        except (RemoteError, MemberListError):
+            return _Answer(_NOT_ASKED)
+
+    answers = read_each([peer.name for peer in membership.unlisted], ask)
+    peers = list(membership.peers)
+    names_by_note = defaultdict(list)
+    for peer in membership.unlisted:
+        peers += answers[peer.name].peers
+    for peer in membership.unlisted:
+        # The other cluster's member list also brings in those of its hosts that are down.
+        is_added = any(_is_same(peer, added) for added in peers)
+        note = _SPLIT if is_added else answers[peer.name].note
+        names_by_note[note].append(f"{peer.name} ({', '.join(peer.peer_hosts)})")
+    notes = [note.format(hosts=", ".join(names), given=given.address) for note, names in names_by_note.items()]
+    return Membership(_in_order(_distinct(peers)), membership.source, (*notes, *membership.notes))
+
+
+def _judge_unlisted(facts: HostFacts, source: Peer) -> _Answer:
+    """Return what a host shows that the member list of `source` lacks. Raises MemberListError."""
+    if facts.api.members is None:
+        # A member that was removed on purpose keeps its data too, and a recovery must not bring it back unasked.
+        return _Answer(_HAS_DATA if facts.has_data or facts.processes else _NO_MEMBER)
+    peers = find_members(facts).peers
+    if not any(_is_same(peer, source) for peer in peers):
+        return _Answer(_OTHER_CLUSTER)  # The host may have been reused for an unrelated cluster.
+    return _Answer(_SPLIT, tuple(replace(peer, is_source=False) for peer in peers))
+
+
+def _other_user(given: DraftHost) -> str | None:
+    """Return the user to try on the other hosts if they refuse root."""
+    return current_user() if given.is_local and uses_sudo(given) else None
 
 
 def _hosts(urls: tuple[str, ...]) -> tuple[str, ...]:
@@ -210,7 +295,7 @@ def draft_from_host(
         raise _ask(undiscovered, first, unit, options) from None
     except RemoteError as unreadable:
         raise _unreadable_error(unreadable) from None
-    return _draft_and_probe(find_members(facts), first)
+    return _draft_and_probe(_ask_unlisted(find_members(facts), first.host, unit, options), first)
 
 
 def _draft_from_server(first: Probe, unit: str) -> tuple[Draft, dict[str, Probe]] | None:
@@ -255,7 +340,7 @@ def _draft_and_probe(membership: Membership, first: Probe) -> tuple[Draft, dict[
         given = replace(given, address=next(own, given.address))
         first = replace(first, host=given)
     draft = draft_from_members(membership, first.host)
-    probes = probe_all(draft.etcd, current_user() if given.is_local and uses_sudo(given) else None)
+    probes = probe_all(draft.etcd, _other_user(given))
     source = next(host for host in draft.etcd if host.address == given.address)
     if probes[source.name].error is not None:
         # Under the member's name, other ssh_config settings or host keys apply. Keep the name that is known to work.

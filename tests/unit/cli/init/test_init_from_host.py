@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.cli.init import from_host
 from requorum.cli.init.draft import Draft, DraftHost
 from requorum.cli.init.from_host import draft_from_members, find_members, with_masters
 from requorum.cli.init.probe import Probe
@@ -68,7 +69,7 @@ def test_running_member_and_data_outrank_initial_cluster() -> None:
     for facts in (b.healthy(0, listed), b.stopped(0, b.data(0, listed))):
         draft = drafted(facts)
         assert addresses(draft) == ["10.0.0.10", "10.0.0.11", "10.0.0.13"]
-        assert "no member: m2 (10.0.0.12)" in draft.notes[0]
+        assert [peer.name for peer in find_members(facts).unlisted] == ["m2"]
         assert {host.ssh for host in draft.etcd} == {Ssh("ops", 2222, sudo=True)}
 
 
@@ -76,7 +77,7 @@ def test_an_outdated_entry_in_the_member_list_is_still_this_hosts_member() -> No
     listed = b.members(0, 1, 2)
     outdated = replace(listed[0], name="default", peer_urls=("http://localhost:2380",))
     facts = b.healthy(0, (outdated, *listed[1:]))
-    assert find_members(facts).notes == ()
+    assert find_members(facts).unlisted == ()
 
 
 def test_emptied_host_falls_back_on_initial_cluster() -> None:
@@ -148,3 +149,34 @@ def test_masters(inspected: tuple[bool, bool], masters: tuple[str, ...]) -> None
 def test_unit_option_is_written_to_the_inventory(init: Init) -> None:
     assert init("--unit", "a b").exit == 4
     assert {host.unit for host in init("--unit", "kv").inventory.etcd.hosts} == {"kv.service"}
+
+
+@pytest.mark.parametrize(
+    ("others", "note", "expected"),
+    [
+        ([b.healthy(1), b.healthy(2)], "still lists it", PEERS),
+        ([b.healthy(1), None], "still lists it", PEERS),
+        ([b.healthy(n, b.members(1, 2)) for n in (1, 2)], "run a cluster without 10.0.0.10", PEERS[:1]),
+        ([b.stopped(1), b.stopped(2)], "report no members", PEERS[:1]),
+        ([b.emptied(1), b.emptied(2)], "have no member", PEERS[:1]),
+        ([None, None], "could not be asked", PEERS[:1]),
+    ],
+)
+def test_hosts_that_only_initial_cluster_names_are_asked(
+    others: list[HostFacts | None], note: str, expected: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    facts = dict(zip(PEERS, [b.healthy(0, b.members(0)), *others], strict=True))
+
+    def probe(host: DraftHost, **_: object) -> Probe:
+        if facts[host.address]:
+            return Probe(host, True)
+        return Probe(host, False, UnreachableError(host.name, expected="a login", found="a timeout", advice=""))
+
+    monkeypatch.setattr(from_host, "prepare_logins", lambda _: None)
+    monkeypatch.setattr(from_host, "probe", probe)
+    monkeypatch.setattr(from_host, "probe_all", lambda hosts, _: {host.name: probe(host) for host in hosts})
+    monkeypatch.setattr(from_host, "_read_facts", lambda host, _: facts[host.address])
+    draft, _ = from_host.draft_from_host(DraftHost("given", PEERS[0], Ssh()))
+    assert addresses(draft) == expected
+    [said] = draft.notes
+    assert f"{note}: m1 (10.0.0.11), m2 (10.0.0.12)." in said
