@@ -60,7 +60,7 @@ from requorum.hosts.survey.member_data import read_data, read_settled
 from requorum.hosts.survey.nearby import read_nearby_data
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
-from requorum.offline.logs.errors import parse_crash
+from requorum.offline.logs.errors import is_overcome, parse_crash
 from requorum.remote import (
     Output,
     Remote,
@@ -454,8 +454,11 @@ class Surveyor:
             ended = pool.submit(self.ending, facts) if may_have_ended else None
             data = self.data(facts)
         facts = replace(facts, activity=observed.result(), ending=ended.result() if ended else None)
+        crash = crashed.result()
+        if crash and is_overcome(crash, data):
+            crash = None
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
-            data = self.with_trial(facts.name, replace(data, crash=data.crash or crashed.result()))
+            data = self.with_trial(facts.name, replace(data, crash=data.crash or crash))
         if (at := lost.result()) is not None:
             self.leaders_lost[facts.name, data.last] = at
         return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))

@@ -11,7 +11,7 @@ from requorum.common.parsing import etcd_messages as messages
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.parsing.etcd_messages import any_of
 from requorum.common.parsing.urls import HIDDEN
-from requorum.etcd.storage.data_dir import Crash
+from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.remote.recording import recorded_errors
 
 FATAL = (
@@ -40,6 +40,7 @@ _DAMAGE = re.compile(
     re.IGNORECASE,
 )
 _CONTRADICTED = re.compile(any_of(*messages.LOST_ENTRIES, *messages.DIVERGED))
+_MISSING_INDEX = re.compile(r"tocommit\((\d{1,20})\)")
 _OTHER_CAUSE = re.compile(
     any_of(*messages.NO_ACCESS, *messages.READ_ONLY, *messages.NO_FILES, *messages.NO_MEMORY, *messages.LOCKED)
     + "|no space left|quota exceeded|downgrade"
@@ -71,6 +72,15 @@ def parse_crash(output: str) -> Crash | None:
         if is_damaged or _CONTRADICTED.search(text) or any(map(_IN_RAFT.search, after)):
             return Crash(_shortened(text), is_damaged)
     return None
+
+
+def is_overcome(crash: Crash, data: DataDir) -> bool:
+    """Return whether the WAL now has the entry for whose lack etcd crashed, as it does once a member catches up."""
+    missing = _MISSING_INDEX.search(crash.message)
+    if missing is None or data.last is None:
+        return False
+    _, last_index = data.last
+    return last_index >= int(missing[1])
 
 
 def parse_copy_crash(log: str) -> Crash | None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.offline.logs.errors import parse_copy_crash, parse_crash
+from tests.unit.builders import stopped
 
 AT = 1_700_000_000
 JOURNAL, POD = "2023-11-14T22:13:20+0000 etcd-2 etcd[71]: ", "2023-11-14T22:13:20.123456789Z "
@@ -68,3 +70,16 @@ def test_a_copy_is_blamed_only_for_a_fatal_error_that_is_not_about_the_host() ->
 )
 def test_an_outdated_crash_does_not_count(output: str) -> None:
     assert parse_crash(output) is None
+
+
+@pytest.mark.parametrize(("lacking", "counts"), [(1, True), (0, False)])
+def test_a_panic_about_an_entry_counts_until_the_wal_has_it(
+    lacking: int, counts: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    member = stopped(0)
+    crash = parse_crash(log(BEHIND.replace("90", str(member.data.log.last_index + lacking))))
+    monkeypatch.setattr(Surveyor, "crash", lambda *_: crash)
+    monkeypatch.setattr(Surveyor, "data", lambda *_: member.data)
+    monkeypatch.setattr(Surveyor, "leader_lost", lambda *_: None)
+    surveyed = Surveyor({member.name: None}, "/backup").with_data(member, may_have_ended=False)
+    assert bool(surveyed.data.crash) is counts
