@@ -160,4 +160,5 @@ class HostCluster(ManagedCluster[Run]):
     def explain(self, failure: Failure, *, with_log: bool) -> Failure:
         if with_log:
             failure = steps.with_logged_errors(failure, self.run)
+            failure = steps.with_recurring_causes(failure, self.run)
         return steps.with_full_disks(failure, self.run)

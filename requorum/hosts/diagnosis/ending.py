@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timezone
 
 from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.state.ending import NO_FILES, Ending
+from requorum.hosts.facts.machine.logged_causes import REMEDIES, LoggedCause
+from requorum.hosts.facts.state.ending import NO_FILES, RECENT_SECONDS, Ending
 
 
 @dataclass(frozen=True, slots=True)
 class Cause:
     kind: str
-    """`memory`, `timeout`, `probe`, `open-files`, `access` or `read-only`."""
+    """`memory`, `timeout`, `probe`, `open-files`, `access`, `read-only` or, if only the log shows it, `logged`."""
     summary: str
     remedy: str
     is_confirmed: bool = True
@@ -39,12 +40,18 @@ def describe_ending(facts: HostFacts) -> str:
         return ""
     how = f"The last time that it ran, {_describe_end(end)}{'. It logged:' if end.errors else '.'}"
     changed = f"This has changed since: {', '.join(end.changed)}." if end.changed else ""
-    return lines(how, *map(command, end.errors), *(cause.summary for cause in causes_of(facts)), changed)
+    causes = [*hints_of(facts), *causes_of(facts)]
+    return lines(how, *map(command, end.errors), *(cause.summary for cause in causes), changed)
 
 
 def remedy_for(facts: HostFacts) -> str:
     """Return what the operator can do about the last end."""
-    if facts.ending and facts.ending.result == "timeout":
+    hints = hints_of(facts)
+    if causes := causes_of(facts):
+        return lines(*(cause.remedy for cause in (*hints, *causes)))
+    if hints:
+        task = lines(*(hint.remedy for hint in hints)).removesuffix(".")
+    elif facts.ending and facts.ending.result == "timeout":
         task = (
             "etcd is ready only once it has a leader and has applied its WAL. Check that it can reach the other members. "
             f"If it needs more time, raise TimeoutStartSec in {definition_of(facts)}"
@@ -53,8 +60,7 @@ def remedy_for(facts: HostFacts) -> str:
         task = "Correct that error"
     else:
         task = "Find out what ends etcd"
-    look = lines(f"{task}. This shows the service log:", command(facts.advisor.log_command(facts)))
-    return lines(*(cause.remedy for cause in causes_of(facts))) or look
+    return lines(f"{task}. This shows the service log:", command(facts.advisor.log_command(facts)))
 
 
 def causes_of(facts: HostFacts) -> list[Cause]:
@@ -69,6 +75,29 @@ def causes_of(facts: HostFacts) -> list[Cause]:
         *_check_open_files(facts, end),
         *_find_denials(facts, end),
     ]
+
+
+def hints_of(facts: HostFacts) -> list[Cause]:
+    """Return what only the log says about the last end. Unlike `causes_of`, this never prevents a start."""
+    end = facts.ending
+    if end is None:
+        return []
+    # The host has shown the cause more precisely. A timeout, however, does not say what etcd was waiting for.
+    if any(cause.is_confirmed and cause.kind != "timeout" for cause in causes_of(facts)):
+        return []
+    return [*explain_logged(facts, end.logged_causes, end.errors), *_check_repeated_stops(facts, end)]
+
+
+def explain_logged(facts: HostFacts, logged: Sequence[LoggedCause], quoted: Sequence[str]) -> list[Cause]:
+    """Return the causes in a log with their remedies. Each has its line, unless that is `quoted` already."""
+    causes = []
+    for cause in logged:
+        summary = f"Its log points to a cause: {cause.title}."
+        if not any(cause.line in line for line in quoted):
+            summary = lines(summary, command(cause.line))
+        remedy = REMEDIES[cause.situation].format(definition=definition_of(facts))
+        causes.append(Cause("logged", summary, remedy, is_confirmed=False))
+    return causes
 
 
 def definition_of(facts: HostFacts) -> str:
@@ -135,6 +164,25 @@ def _check_probe(facts: HostFacts, end: Ending) -> Iterator[Cause]:
         summary = f"The kubelet may have killed it: its {probe} probe can do that after {seconds} s{database}."
         remedy = f"Raise the failureThreshold of that probe in {definition_of(facts)}."
         yield Cause("probe", summary, remedy, is_confirmed=False)
+
+
+def _check_repeated_stops(facts: HostFacts, end: Ending) -> Iterator[Cause]:
+    """Yield what may be stopping an etcd that has not failed."""
+    if not end.was_told_to_stop or end.result in ("timeout", "control"):
+        return
+    if max(end.times, end.restarts) < 2 or end.seconds >= RECENT_SECONDS:
+        return  # One stop, or one after a long run, was probably meant.
+    summary = "It did not fail, but was stopped with SIGTERM soon after its start."
+    remedy = "Find what sends that signal, such as a watchdog, a timer or configuration management."
+    if end.restarts:
+        summary += (
+            " The kubelet has restarted it repeatedly, as it does if a probe fails or the pod's sandbox has ended."
+        )
+        remedy = (
+            "Check that the kubelet (cgroupDriver) and the container runtime (SystemdCgroup in containerd) use the same "
+            f"cgroup driver. If they do, check the probes in {definition_of(facts)}."
+        )
+    yield Cause("logged", summary, remedy, is_confirmed=False)
 
 
 def _check_open_files(facts: HostFacts, end: Ending) -> Iterator[Cause]:

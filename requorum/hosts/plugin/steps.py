@@ -7,7 +7,8 @@ from dataclasses import replace
 
 from requorum.audit.journal.file import JournalError
 from requorum.common.wording import LogAdvice
-from requorum.hosts.diagnosis.ending import describe_ending
+from requorum.hosts.diagnosis.ending import describe_ending, hints_of
+from requorum.hosts.diagnosis.preflight.stopped import EXITS
 from requorum.hosts.facts.state import service_log
 from requorum.hosts.plugin import full_disks
 from requorum.hosts.recovery.run import Run
@@ -50,6 +51,24 @@ def with_logged_errors(failure: Failure, run: Run) -> Failure:
         ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
     )
     return replace(failure, details=(*failure.details, quoted)) if errors else failure
+
+
+def with_recurring_causes(failure: Failure, run: Run) -> Failure:
+    """Add the logged cause of each started member that has ended again. Any later step can fail because of that."""
+    if run.diagnosis is None or EXITS in failure.codes:
+        return failure
+    for name in run.diagnosis.to_start:
+        facts = run.reached[name]
+        with suppress(JournalError):  # The failure itself matters more.
+            ended = replace(facts, ending=run.surveyor.ending(facts))
+            hints = hints_of(ended)
+            if hints and ended.ending and ended.ending.at > facts.machine.clock:
+                details = unique(
+                    [*failure.details, f"etcd on {name} has ended during this run.", describe_ending(ended)]
+                )
+                next_steps = unique([*(hint.remedy for hint in hints), *failure.next_steps])
+                failure = replace(failure, details=details, next_steps=next_steps)
+    return failure
 
 
 def with_full_disks(failure: Failure, run: Run) -> Failure:

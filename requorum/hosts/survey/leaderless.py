@@ -28,7 +28,9 @@ def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> A
     found = activity.parse(_output(remote, harmless(command)), process)
     if not is_thorough:
         return found
-    return replace(found, errors=service_log.parse_errors(_output(remote, service_log.ERRORS_COMMAND), process))
+    log = _output(remote, service_log.ERRORS_COMMAND)
+    errors = service_log.parse_errors(log, process)
+    return replace(found, errors=errors, logged_causes=service_log.parse_causes(log, process))
 
 
 def ask_process(remote: Remote, facts: HostFacts) -> RunningEtcd | None:

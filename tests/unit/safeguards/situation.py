@@ -155,7 +155,7 @@ class Member:
         elif self.data is None:
             error = "member 1c70f9bbb41018f has already been bootstrapped"
         elif not self.data.damaged:
-            return json.dumps({"level": "panic", "msg": "tocommit(9) is out of range [lastIndex(4)]"})
+            return json.dumps({"level": "panic", "msg": "tocommit(9000) is out of range [lastIndex(4)]"})
         else:
             error = DAMAGE[self.data.damaged]
         return json.dumps(

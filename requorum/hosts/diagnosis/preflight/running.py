@@ -16,7 +16,7 @@ from requorum.common.parsing.secrets import HARMLESS_SETTINGS
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
-from requorum.hosts.diagnosis.ending import definition_of
+from requorum.hosts.diagnosis.ending import Cause, definition_of, explain_logged
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
@@ -102,20 +102,33 @@ def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may
     """
     host = members[0].name if has_quorum and len(members) == 1 else ""
     where = "" if host else f" on {names_of(members)}"
+    unknown = ", and the cause is unknown"
+    search = "Look at the load on the hosts and their disks, at packet loss and the MTU between them, and at etcd's settings."
+    if all(map(_list_logged_causes, members)):
+        unknown = ""
+        search = ""
     summary = lines(
-        f"etcd is running{where} but does not serve, and the cause is unknown. The data is intact.",
+        f"etcd is running{where} but does not serve{unknown}. The data is intact.",
         _for_each(members, _describe_status),
         f"These causes were ruled out: {', '.join(_list_ruled_out(members))}.",
         _for_each(members, _describe_process),
         _for_each(members, quote_errors),
+        _for_each(members, lambda facts: lines(*(cause.summary for cause in _list_logged_causes(facts)))),
     )
     remedy = lines(
-        "Look at the load on the hosts and their disks, at packet loss and the MTU between them, and at etcd's settings.",
+        _for_each(members, lambda facts: lines(*(cause.remedy for cause in _list_logged_causes(facts)))),
+        search,
         _for_each(members, _advise_reading),
     )
     if may_restart and all(map(_is_restart_safe, members)):
         remedy = lines(remedy, "A restart keeps the data and may help.", _for_each(members, _advise_restart))
     return Problem("member-stopped" if has_quorum else "members-stopped", host, summary, remedy)
+
+
+def _list_logged_causes(facts: HostFacts) -> list[Cause]:
+    if facts.activity is None:
+        return []
+    return explain_logged(facts, facts.activity.logged_causes, facts.activity.errors)
 
 
 def _for_each(members: Sequence[HostFacts], describe: Callable[[HostFacts], str]) -> str:

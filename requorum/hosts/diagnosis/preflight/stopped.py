@@ -21,7 +21,7 @@ from requorum.hosts.diagnosis.preflight.requirements import check_user_access, d
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum, quote_errors, unknown_cause_problem
 from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.activity import State
+from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.facts.machine.running import RESERVED_FILES
 from requorum.hosts.facts.state.ending import Ending
 from requorum.run.diagnosis import RepairWork
@@ -30,6 +30,7 @@ START = "start"
 """The name of the repair in markers."""
 PERMISSIONS = "data-permissions"
 EXITS = "member-exits"
+LOCKED = "data-locked"
 
 _MOMENT_SECONDS = 15
 """The survey is repeated for this long, so a failure that is still this recent has happened during the run."""
@@ -217,7 +218,24 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
             )
             remedy = "Make that disk respond, then rerun. If it is dead, power the host off and rerun."
             problems.append(Problem("disk-not-responding", name, summary, remedy))
+        elif activity.state is State.LOCKED_OUT:
+            problems.append(_lock_problem(facts, activity))
     return problems + check_links({facts.name for facts in members}, hosts)
+
+
+def _lock_problem(facts: HostFacts, activity: Activity) -> Problem:
+    if activity.lock_holder:
+        holder = f"Process {activity.lock_holder} holds it."
+        remedy = "Let that process finish, or stop it if it does not write to the database."
+    else:
+        holder = "This host does not show which process holds it."
+        remedy = (
+            f"If {' or '.join(activity.disks) or 'the disk'} is shared storage, such as NFS, make sure that no other "
+            "machine runs etcd on this data. Then release the lock on the storage server. "
+            "On a local disk, look for a process that has the file open."
+        )
+    summary = f"etcd waits for the lock on its database, {facts.conf.snap_dir}/db. {holder} A restart cannot end that."
+    return Problem(LOCKED, facts.name, summary, lines(remedy, "etcd then continues by itself. Do not delete the file."))
 
 
 def describe_failure(facts: HostFacts) -> str:

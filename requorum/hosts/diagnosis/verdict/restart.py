@@ -29,6 +29,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import (
     lacks_usable_data,
 )
 from requorum.hosts.diagnosis.preflight.stopped import (
+    LOCKED,
     check_running,
     check_startable,
     describe_failure,
@@ -214,6 +215,10 @@ def check_forceable(outage: Outage) -> list[Problem]:
     intact = [facts for facts in hosts.current if facts.name in outage.intact]
     # A blocked network, a hanging disk or a member that is still loading stops even a force that was confirmed.
     causes = check_running(intact, hosts.not_stale)
+    if hosts.inventory.consent.allows(LossKind.INTACT_MAJORITY) or _is_force_confirmed(outage):
+        # Only the survivor keeps its database, so a lock on another one is no obstacle.
+        survivor = hosts.inventory.etcd.survivor
+        causes = [cause for cause in causes if cause.code != LOCKED or cause.host == survivor]
     if _is_force_confirmed(outage):
         return causes
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.model import EtcdConfig
+from requorum.hosts.facts.machine.logged_causes import LoggedCause
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.shell import CTL
@@ -31,6 +32,8 @@ class State(Enum):
     BUSY = auto()
     """It is starting, loading, defragmenting or receiving a snapshot."""
     STUCK_IN_IO = auto()
+    LOCKED_OUT = auto()
+    """Something else has the lock on its database. A new process would wait for that too."""
     HUNG = auto()
 
 
@@ -46,6 +49,10 @@ class Activity:
     """The last distinct errors that this process has logged."""
     has_exited: bool = False
     """The process ended before or while it was observed."""
+    lock_holder: str = ""
+    """The ID and name of the process that locks it out; empty if the host shows none."""
+    logged_causes: tuple[LoggedCause, ...] = ()
+    """What the last lines of this process point to."""
 
 
 class _Sample(NamedTuple):
@@ -86,7 +93,9 @@ def parse(output: str, process: Process) -> Activity:
         return Activity(process, has_exited="exited" in values)
     change = _Sample(*(int(last) - int(first) for first, last in zip(rows[0][:5], rows[-1][:5], strict=True)))
     is_working = change.major_faults or change.ticks > _BUSY_TICKS or change.io_bytes > _BUSY_BYTES
-    if change.snap_bytes or (is_working and values.get("answer") == "SILENT"):
+    if "locked" in values:
+        state = State.LOCKED_OUT
+    elif change.snap_bytes or (is_working and values.get("answer") == "SILENT"):
         state = State.BUSY
     elif len(rows) == _SAMPLES:
         if set(rows[0][5:]).intersection(*(row[5:] for row in rows)):
@@ -95,4 +104,6 @@ def parse(output: str, process: Process) -> Activity:
             state = State.HUNG
         elif values.get("answer") == "SILENT":
             state = State.BUSY if "young" in values else State.HUNG
-    return Activity(process, state, tuple(dict.fromkeys(text for key, text in pairs if key == "disk")))
+    disks = tuple(dict.fromkeys(text for key, text in pairs if key == "disk"))
+    lock_holder = "".join(filter(str.isprintable, values.get("lock_holder", "")))
+    return Activity(process, state, disks, lock_holder=lock_holder)

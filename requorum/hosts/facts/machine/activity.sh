@@ -31,6 +31,33 @@ observe_activity() {
     done
     print_device_of "$etcd_data_dir"
     print_device_of "$etcd_wal_dir"
+    [ -n "$waiting_threads" ] || print_foreign_lock
+}
+
+# Print whether etcd has opened its database, but something else has the lock on it, and what.
+# etcd's log cannot show that, because it has the same line for a database that is slow to open.
+print_foreign_lock() {
+    local descriptor status=0 holder
+    descriptor=$(find "/proc/$pid/fd" -lname '*/member/snap/db' -print -quit)
+    [[ -n $descriptor && -r /proc/locks ]] || return 0
+    # If this gets the lock, it releases it at once. etcd keeps trying, so it is not disturbed.
+    timeout -k 1 2 flock --shared --nonblock --conflict-exit-code 99 0 < "$descriptor" || status=$?
+    ((status == 99)) || return 0
+    # The lock may be etcd's own. Old kernels show that only in the list of all locks.
+    grep -q '^lock:' "${descriptor/fd/fdinfo}" && return 0
+    for holder in $(list_lock_holders "$descriptor"); do
+        [ "$holder" != "$pid" ] || return 0
+        # A file on another disk can have the same inode number.
+        if timeout 2 find -L "/proc/$holder/fd" -maxdepth 1 -samefile "$descriptor" | grep -q .; then
+            echo "lock_holder=$holder ($(< "/proc/$holder/comm"))"
+        fi
+    done
+    echo locked=yes
+} 2> /dev/null
+
+list_lock_holders() {
+    local path=$1
+    awk -v inode="$(stat -Lc %i "$path")" '$2 == "FLOCK" && $6 ~ ":" inode "$" {print $5}' /proc/locks
 }
 
 # Succeed if etcd serves HTTP to this client, but lets a request time out that needs no quorum.

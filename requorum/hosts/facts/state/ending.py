@@ -16,6 +16,7 @@ from itertools import takewhile
 
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.shell import assign, shell_script
+from requorum.hosts.facts.machine.logged_causes import LoggedCause, find_logged_causes
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.facts.preamble import TLS_FILES, variable_of
 from requorum.hosts.launchers.facts.runtime import LOG
@@ -26,6 +27,7 @@ RECENT_SECONDS = 600
 """Once a process has run this long, the end of the one before it is of no interest."""
 NO_FILES = "too many open files|file descriptor limit"
 _LOADED = r"serving peer traffic|starting server\.\.\.|ready to serve client requests|is starting a new election"
+_TOLD_TO_STOP = "received terminated signal|received signal; shutting down.*terminated"
 _RELOADED = "/run/systemd/generator"
 """systemd creates this directory again at each reload and each boot."""
 
@@ -35,7 +37,7 @@ COMMAND = (
     + IS_RUNNING
     + shell_script("hosts/facts/state/ending.sh")
     + assign(recent_seconds=RECENT_SECONDS, reload_sign=_RELOADED)
-    + assign(telling_lines=f"{FATAL}|{_LOADED}|{NO_FILES}")
+    + assign(telling_lines=f"{FATAL}|{_LOADED}|{NO_FILES}|{_TOLD_TO_STOP}")
     + assign(tls_variables=" ".join(map(variable_of, TLS_FILES)))
     + "print_ending\n"
 )
@@ -79,6 +81,12 @@ class Ending:
     open_files: int = 0
     denied: tuple[str, ...] = ()
     """The paths to which etcd was denied access, each with its owner and mode. It is empty if one has changed."""
+    logged_causes: tuple[LoggedCause, ...] = ()
+    """What the lines of that run point to."""
+    was_told_to_stop: bool = False
+    """etcd has logged that it shut down because of SIGTERM."""
+    restarts: int = 0
+    """How often the kubelet has restarted etcd's container, for any reason."""
 
 
 @dataclass(slots=True)
@@ -160,12 +168,16 @@ def parse(output: str) -> Ending | None:
     changed += [_RELOADED] * (values.get("NeedDaemonReload") == "yes")
     changed += (corrected := [path for path, (at, _) in denied.items() if at > end.at])
     limits = re.findall(r"(?m)^(?:MemoryMax=|MemoryLimit=|(?:state .*)?Memory:)([1-9]\d{0,17})\b", output)
+    restarts = re.search(r"(?m)^restarts (\d{1,9})$", output)
     open_files = values.get("LimitNOFILESoft") or values.get("LimitNOFILE", "")
     return replace(
         end,
         result="oom-kill" if is_out_of_memory else end.result,
         times=len(list(takewhile(lambda one: one.manner == run.manner, reversed(runs)))),
         errors=run.errors,
+        logged_causes=find_logged_causes(run.lines),
+        was_told_to_stop=any(re.search(_TOLD_TO_STOP, line) for line in run.lines),
+        restarts=int(restarts[1]) if restarts else 0,
         has_loaded=run.has_loaded,
         is_restarted=is_restarted,
         changed=tuple(dict.fromkeys("systemd's configuration" if one == _RELOADED else one for one in changed)),

@@ -79,6 +79,8 @@ print_pod_endings() {
     for log_file in $(ls -t /var/log/containers/*etcd-*_kube-system_etcd-*.log | head -n 3); do
         id=${log_file##*-}
         inspect_pod_container "${id%.log}" | summarize_container_state
+        # It soon removes old containers, but names the log itself after their number.
+        readlink "$log_file" | sed -nE 's,.*/([0-9]+)\.log$,restarts \1,p'
     done
 }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from requorum.hosts.facts.machine.logged_causes import LoggedCause, find_logged_causes
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs.errors import CRASH_LINES, SLACK_SECONDS, list_last_messages, timed_lines
@@ -18,18 +19,22 @@ timed_log 3000 2>/dev/null | grep -aE -A 16 '{CRASH_LINES}' | tail -n 60 | cut -
 true
 """
 
+_LAST_LINES = "--- last lines ---"
 ERRORS_COMMAND = f"""#: the last errors in etcd's service log
 {LOG}echo "$(date +%s.%N) $(cut -d ' ' -f 1 /proc/uptime)"
-timed_log 400 2>/dev/null |
+recent_log=$(timed_log 400 2>/dev/null | grep -avE 'took too long|request stats|trace\\[')
+printf '%s\\n' "$recent_log" |
   grep -aiE '"level":"(warn|error|fatal|panic)"| [WEC] \\| |error|fail|cannot|could not|mismatch|file descriptor' |
-  grep -avE '"level":"(info|debug)"|took too long|request stats|rejected connection.*EOF' |
+  grep -avE '"level":"(info|debug)"|rejected connection.*EOF' |
   grep -avE 'simple token is not|grpc server on single port|insecure client requests|unrecognized environment' |
   tail -n 100 | cut -c 1-1500
+echo '{_LAST_LINES}'
+printf '%s\\n' "$recent_log" | tail -n 60 | cut -c 1-800
 """
-"""Prints the time and the uptime, and then the errors.
+"""Prints the time and the uptime, the errors, and then the last lines of any level.
 
-Slow requests are left out, because their lines contain keys. So are the connections that a probe has closed, and the
-warnings of every ordinary start.
+Slow requests are left out, because their lines contain keys. The errors also omit the connections that a probe has
+closed, and the warnings of every ordinary start.
 """
 _TICKS_PER_SECOND = 100
 _SENDER = re.compile(r"\S+ \S+ \S+\[(\d+)\]: ")
@@ -46,9 +51,18 @@ def parse_errors(output: str, process: Process | None = None) -> tuple[str, ...]
     With `process`, only its own lines count.
     """
     clocks, _, log = output.partition("\n")
+    log, _, _ = log.partition(f"{_LAST_LINES}\n")
     if process is not None:
         log = _select_own_lines(log, process, clocks)
     return list_last_messages(log)
+
+
+def parse_causes(output: str, process: Process) -> tuple[LoggedCause, ...]:
+    """Return the causes that a process names in its last lines, from the output of ERRORS_COMMAND."""
+    clocks, _, log = output.partition("\n")
+    _, _, last_lines = log.partition(f"{_LAST_LINES}\n")
+    own_lines = _select_own_lines(last_lines, process, clocks)
+    return find_logged_causes(text for _, text in timed_lines(own_lines))
 
 
 def _select_own_lines(log: str, process: Process, clocks: str) -> str:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
+from requorum.hosts.diagnosis.ending import describe_ending, hints_of
 from requorum.hosts.diagnosis.preflight.requirements import check_user_access
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
 from requorum.hosts.diagnosis.preflight.stopped import (
@@ -108,9 +111,21 @@ class StartRepair(Repair):
         yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
         yield from about(self._hung, "Hung", "etcd does not respond and makes no progress. It will be killed.")
         yield from about(self._stopped, "Start", self.describe())
+        yield from self._describe_logged_causes()
         yield from describe_companions(self.run, self._stopped)
         if self.run.current_diagnosis.lacks_login:
             yield "No login", _WITHOUT_LOGIN
+
+    def _describe_logged_causes(self) -> Iterator[Item]:
+        """Yield why members may end again. They are started anyway, because only that shows whether the cause has gone."""
+        hosts_by_text = defaultdict(list)
+        for name in self._stopped:
+            facts = self.run.reached[name]
+            if hints := hints_of(facts):
+                remedies = " ".join(hint.remedy for hint in hints)
+                hosts_by_text[lines(describe_ending(facts), f"That may happen again. {remedies}")].append(name)
+        for text, names in hosts_by_text.items():
+            yield from about(names, "Last exit", text)
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         yield "", "An abort leaves corrected owners and started members as they are."

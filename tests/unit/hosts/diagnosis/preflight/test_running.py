@@ -9,12 +9,14 @@ import pytest
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.diagnosis.preflight.running import check_process, unknown_cause_problem, would_restart_unchanged
+from requorum.hosts.facts.machine.activity import Activity
 from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.network.peers import Link, Outcome
-from requorum.hosts.facts.state.service_log import parse_errors
+from requorum.hosts.facts.state.service_log import ERRORS_COMMAND, parse_causes, parse_errors
 from tests.unit import builders
+from tests.unit.local_shell import LocalShell, stand_in
 
 
 @pytest.mark.parametrize(
@@ -159,3 +161,21 @@ def test_a_failed_client_url_of_a_quorum_is_named_with_its_result(outcome, reaso
 def test_tls_files_that_the_process_has_not_loaded_are_the_cause():
     member = replace(MEMBER, running=RunningEtcd(), certificates=Certificates((), rejected=("peer",)))
     assert [problem.code for problem in check_process(member, may_restart=True)] == ["certificate-not-loaded"]
+
+
+@pytest.mark.parametrize(
+    ("pid", "later", "is_named"),
+    [(8, "waiting", True), (7, "waiting", False), (8, "ready to serve client requests", False)],
+)
+def test_a_cause_is_read_from_a_line_of_any_level_until_it_has_passed(pid, later, is_named, tmp_path):
+    locked = '{"level":"info","msg":"db file is flocked by another process, or taking too long"}'
+    (tmp_path / "journal").write_text(logged((21, f"host etcd[{pid}]: {locked}"), (22, f"host etcd[8]: {later}")))
+    stand_in(tmp_path / "bin", "journalctl", f"cat {tmp_path}/journal")
+    _, _, log = LocalShell(tmp_path / "bin", alone=True).run(ERRORS_COMMAND, seconds=30).stdout.partition("\n")
+    output = f"{logged()}\n{log}"
+    process = Process(8, 2050, ("etcd",), {})
+    assert parse_errors(output, process) == ()
+    member = replace(MEMBER, activity=Activity(process, logged_causes=parse_causes(output, process)))
+    problem = unknown_cause_problem([member], has_quorum=True, may_restart=False)
+    assert ("flocked" in problem.summary) is is_named
+    assert ("MTU" in problem.remedy) is not is_named

@@ -88,3 +88,13 @@ def test_ordinary_states_are_not_probed() -> None:
     assert not should_have_leader([leaderless(0), stopped(1), emptied(2)])
     assert should_have_leader([leaderless(0), leaderless(1)])
     assert should_have_leader([healthy(0), healthy(1), leaderless(2)])
+
+
+def test_a_locked_database_is_refused_only_if_the_cluster_needs_it() -> None:
+    locked = running(1, State.LOCKED_OUT)
+    assert codes(diagnosed(running(0), locked, emptied(2)))[-1] == "data-locked"
+    assert codes(diagnosed(healthy(0), locked, healthy(2))) == ["data-locked"]
+    restart = diagnosed(stopped(0), locked, stopped(2))
+    assert (restart.acts, restart.to_start) == (True, names(0, 2))
+    assert with_survivor(running(0), locked, emptied(2)).acts
+    assert "data-locked" in codes(with_survivor(running(0, State.LOCKED_OUT), running(1), emptied(2)))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
 import signal
 import subprocess
 import sys
@@ -100,3 +102,24 @@ def test_request_over_tls_ends_at_the_status_line(response: str, limit: int, out
     with fake_etcd(KEEP_OPEN.format(pem=pem, response=response)) as (_, url):
         said = output_of(f"pid=0{peers.ASK}limit={limit} ask {url.replace('http', 'https')}")
     assert said.strip() == outcome
+
+
+@pytest.mark.parametrize("holder", ["etcd", "another process", "nobody"])
+def test_only_a_lock_that_another_process_holds_now_locks_etcd_out(
+    holder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(activity, "_SAMPLES", 2)
+    path = tmp_path / "member/snap/db"
+    path.parent.mkdir(parents=True)
+    operation = fcntl.LOCK_EX if holder == "etcd" else fcntl.LOCK_UN
+    opens = f"import fcntl, signal\nf = open('{path}')\nfcntl.flock(f, {operation})\nprint(flush=True)\nsignal.pause()"
+    with path.open("w") as database, fake_etcd(opens) as (process, url):
+        assert process.stdout
+        process.stdout.readline()
+        if holder == "another process":
+            fcntl.flock(database, fcntl.LOCK_EX)
+        settings = conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS=url)
+        command = activity.command(settings, process.pid, has_status=False, is_thorough=False)
+        observed = activity.parse(output_of(f"etcd_data_dir={tmp_path}\n{command}"), PROCESS)
+    assert (observed.state is State.LOCKED_OUT) is (holder == "another process")
+    assert observed.lock_holder.startswith(f"{os.getpid()} (") is (holder == "another process")

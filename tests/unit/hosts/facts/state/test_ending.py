@@ -4,15 +4,22 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime, timezone
+from types import SimpleNamespace
 
 import pytest
 
-from requorum.hosts.diagnosis.ending import causes_of, describe_ending, describe_state, remedy_for
+from requorum.hosts.diagnosis.ending import causes_of, describe_ending, describe_state, hints_of, remedy_for
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
+from requorum.hosts.facts.machine.logged_causes import REMEDIES
 from requorum.hosts.facts.state.ending import COMMAND, Ending, parse
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod import Pod
+from requorum.hosts.plugin.steps import with_recurring_causes
+from requorum.hosts.procedures.start.procedure import StartRepair
+from requorum.offline.logs.situations import SITUATIONS
+from requorum.plugin.steps.failure import Failure
 from tests.unit.builders import CRASHED, machine, stopped, unit
+from tests.unit.hosts.diagnosis.verdict.stopped_members import run_for
 from tests.unit.local_shell import LocalShell, stand_in
 from tests.unit.pods import container_unit, pod_unit
 
@@ -213,3 +220,47 @@ def test_a_read_only_file_system_and_a_wrong_owner_are_named():
     )
     assert "The file system at /var is read-only." in describe_ending(facts)
     assert check_ownership(facts)[0].summary.startswith("/d (owner root:root, mode 700) is not owned")
+
+
+NO_MEMORY = "etcd[7]: fatal error: runtime: out of memory"
+TERMINATED = 'etcd[7]: {"level":"info","msg":"received signal; shutting down","signal":"terminated"}'
+
+
+def test_every_remedy_is_for_a_situation_of_explain():
+    assert set(REMEDIES) <= {situation.name for situation in SITUATIONS}
+
+
+def test_a_logged_cause_gets_its_remedy_and_prevents_no_start():
+    facts = ended(read(START, NO_MEMORY, EXITED))
+    assert "Free memory" in remedy_for(facts)
+    assert causes_of(facts) == []
+    run = run_for(facts, stopped(1), stopped(2))
+    assert facts.name in run.diagnosis.to_start
+    assert "Free memory" in dict(StartRepair(run).consequences())["Last exit"]
+
+
+def test_the_cause_of_an_earlier_run_is_not_named():
+    assert hints_of(ended(read(START, NO_MEMORY, EXITED, START, KILLED))) == []
+
+
+@pytest.mark.parametrize(
+    ("last_line", "restarts", "is_named"), [(TERMINATED, 5, True), (TERMINATED, 0, False), (LOADED, 5, False)]
+)
+def test_repeated_stops_by_the_kubelet_are_named(last_line, restarts, is_named):
+    state = f"state StartedAt:{T0}000000000 FinishedAt:{T0 + 9}000000000 ExitCode:0"
+    facts = ended(read(LOADED, last_line, more=[state, f"restarts {restarts}"], now=20))
+    assert ("SIGTERM" in describe_ending(facts)) is is_named
+    assert ("cgroup driver" in remedy_for(facts)) is is_named
+
+
+@pytest.mark.parametrize("seconds_after_survey", [5, -5])
+def test_a_later_step_that_fails_names_why_a_started_member_has_ended_again(seconds_after_survey):
+    facts = stopped(0)
+    ending = replace(read(START, NO_MEMORY, EXITED), at=facts.machine.clock + seconds_after_survey)
+    run = SimpleNamespace(
+        diagnosis=SimpleNamespace(to_start=[facts.name]),
+        reached={facts.name: facts},
+        surveyor=SimpleNamespace(ending=lambda _: ending),
+    )
+    failure = with_recurring_causes(Failure("action", "state unknown", "", "a snapshot"), run)
+    assert ("Free memory" in failure.advice) is (seconds_after_survey > 0)
