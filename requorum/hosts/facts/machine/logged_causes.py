@@ -13,7 +13,11 @@ REMEDIES = {
     "out-of-memory": (
         "Free memory on the host, or add some. Also check vm.overcommit_memory, and the limits on memory in {definition}."
     ),
-    "already-running": "Check whether another process uses etcd's ports or files. On shared storage, check other machines too.",
+    "cannot-execute": "Correct the program, user or directory in {definition}.",
+    "already-running": (
+        "Check whether another process uses etcd's ports or files. On shared storage, check other machines too. "
+        "etcd also reports a lock if its database is only slow to open."
+    ),
     "settings-wrong": "Correct the setting that the message names.",
 }
 """What to do about each situation of `explain`, whose own advice is for someone who has not run a plan yet.

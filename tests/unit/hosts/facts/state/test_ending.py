@@ -264,3 +264,8 @@ def test_a_later_step_that_fails_names_why_a_started_member_has_ended_again(seco
     )
     failure = with_recurring_causes(Failure("action", "state unknown", "", "a snapshot"), run)
     assert ("Free memory" in failure.advice) is (seconds_after_survey > 0)
+
+
+def test_a_program_that_cannot_run_gets_its_remedy():
+    error = "(etcd)[7]: etcd.service: Failed at step EXEC spawning /usr/bin/etcd: Exec format error"
+    assert "Correct the program" in remedy_for(ended(read(START, error, EXITED)))
