@@ -8,6 +8,12 @@ RERUN = "Then rerun."
 _PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
 
 
+class Lasting(str):
+    """A manual task of which no later run can tell whether it is done. Every run of the recovery then lists it."""
+
+    __slots__ = ()
+
+
 class Routine(str):
     """A line of evidence that only supports what the members table or the confirmation shows.
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from requorum.common.problems import Problem
+from requorum.common.wording import Lasting
 from requorum.etcd.versions import capabilities
 
 MARGIN = 1_000_000_000
@@ -71,6 +72,16 @@ class Bump:
         if self.clients_to_restart:
             text += f"\nClients that saw a higher revision miss events silently. Restart {self.clients_to_restart}."
         return text
+
+    @property
+    def task(self) -> str:
+        """What the operator has to do for lack of a bump; empty if there is nothing."""
+        if not self.clients_to_restart:
+            return ""
+        return Lasting(
+            f"Restart {self.clients_to_restart}. Clients that saw a higher revision miss events silently.\n"
+            f"The revision was not bumped. {self.explanation}"
+        )
 
 
 def restore_flags(amount: int) -> tuple[str, ...]:

@@ -101,6 +101,7 @@ class K3sCluster(ManagedCluster[K3sRun]):
             advice=diagnosis.advice,
             survivor="",
             loss=diagnosis.loss,
+            assessed_loss=diagnosis.possible_loss.assess(run.inventory.host_names),
             hosts=run.inventory.host_names,
             codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
             decisions=run.inventory.decisions.flags,

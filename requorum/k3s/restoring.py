@@ -30,6 +30,7 @@ from requorum.offline.salvage.inspection.histories import Histories, History, ha
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 from requorum.offline.salvage.rebuild import open_sources
 from requorum.offline.salvage.sources import find_writer
+from requorum.run.loss import Loss
 
 
 @dataclass(frozen=True)
@@ -76,17 +77,17 @@ def open_given(path: Path, identities: Sequence[Path], cleanup: ExitStack) -> Gi
     return Given(snapshot, inspection, is_plain)
 
 
-def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
+def require_no_loss(given: Given, copies: Copies, consent: Consent) -> Loss:
     """Return what the restore loses. Raises RefusalError unless the operator has accepted that."""
     written = [copy.inspection for copy in (*copies.members, *copies.spares) if has_known_writes(copy.inspection)]
     relations = Histories([given.inspection, *written])
     histories = Histories(written).choices if written else ()
     ahead = [history.newest.source.label for history in histories if _has_other_writes(history, given, relations)]
     if not ahead:
-        return "No server that was read has a write that the snapshot lacks."
+        return Loss("No server that was read has a write that the snapshot lacks.")
     loss = f"{given.snapshot.label} lacks writes that are in the data on {', '.join(ahead)}."
     if consent.allows(LossKind.REBUILD):
-        return loss
+        return Loss(loss, extent="some")
     flags = flags_for(LossKind.REBUILD)
     remedy = lines(
         "To keep those writes, plan without a snapshot:",
@@ -99,10 +100,8 @@ def require_no_loss(given: Given, copies: Copies, consent: Consent) -> str:
 
 def _has_other_writes(history: History, given: Given, relations: Histories) -> bool:
     """Return whether the servers' data of one history has writes that the snapshot lacks."""
-    # Another history is lost whatever its revision is. A bumped snapshot is exempt, as the one that the plan has
-    # salvaged from these servers is bumped. Nothing verifies that origin, so only the comparisons below can reject
-    # a bumped snapshot of another history.
-    if not given.is_bumped and relations.relation(given.inspection, history.newest) is Relation.DIFFERENT:
+    # Another history is lost whatever its revision is. A bump keeps the records by which that is recognized.
+    if relations.relation(given.inspection, history.newest) is Relation.DIFFERENT:
         return True
     if _find_last_revision(history) > given.unbumped_revision:
         return True

@@ -52,6 +52,14 @@ class Judge:
     def diagnose(self, given: Given | None) -> Diagnosis:
         """Return the verdict with its `Work`. `given` is the snapshot that `--restore` names."""
         refuse_if(findings.check_survey(self.survey, self.inventory))
+        diagnosis = self._judge(given)
+        if not diagnosis.possible_loss:
+            return diagnosis
+        # "None" needs evidence from every member, whatever the work is.
+        loss = replace(diagnosis.possible_loss, uninspected=tuple(self._find_missing(self._members)))
+        return replace(diagnosis, possible_loss=loss)
+
+    def _judge(self, given: Given | None) -> Diagnosis:
         if given is None:
             return self._judge_data()
         if not self._is_restored(given):
@@ -445,7 +453,7 @@ class Judge:
             snapshot="" if salvage else snapshot.label,
             snapshot_sha256=snapshot.sha256,
         )
-        return Diagnosis(self.verdict, (), possible_loss=Loss(loss), down=not self.survey.groups).with_plan(work)
+        return Diagnosis(self.verdict, (), possible_loss=loss, down=not self.survey.groups).with_plan(work)
 
     def _choose_target(self, token: Token | None) -> Server:
         """Return the server that restores. One that has run the cluster has the right version and settings."""

@@ -412,7 +412,7 @@ class Controller(StepRunner):
             self._write(f"{text}\n")
         hint = " Add -v to see each change." if self._plan_summary and ended.exit == 0 else ""
         lines = [*last_block.skipped_steps(total.skipped), *counts, *self._approval.summary()]
-        lines += last_block.cluster_state(run, ended, self._final, is_brief=True)
+        lines += last_block.cluster_state(run, ended, self._final, self._evidence.stated_loss, is_brief=True)
         self._write_last_block(flowed(self._answer) + hint, describe_failures(run, failed), lines, self._plan_lines)
 
     def _write_last_block(self, answer: str, causes: list[str], state: list[str], plan: Sequence[str] = ()) -> None:
@@ -446,7 +446,7 @@ class Controller(StepRunner):
             counts = last_block.counts(self.run, total)
             if self.run.checks_readiness:
                 self._replace_pytests_counts(last_block.precondition_counts(self.run), is_good=ended.exit == 0)
-        lines += [*last_block.cluster_state(self.run, ended, self._final), *counts]
+        lines += [*last_block.cluster_state(self.run, ended, self._final, self._evidence.stated_loss), *counts]
         lines += [*self._plan_lines, *self._approval.summary()]
         self._write("")
         self._write_last_block(self._answer, [], lines)

@@ -56,6 +56,8 @@ class Evidence:
         self._is_brief = is_brief(config)
         self._signer: Signer | None = None
         self._descriptor: int | None = None
+        self.stated_loss = ""
+        """The headline of the loss in the reports; empty if they have none."""
         self.lines: list[str] = []
         """The end of the last block: the seal and the report."""
         with suppress(OSError):  # this lock keeps `render_missing` out; not every file system has it
@@ -143,13 +145,17 @@ class Evidence:
 
     def _write_reports(self) -> str:
         """Write the reports, and return the path of the page or why there is none."""
+        from requorum.audit.report.account import account_of
         from requorum.audit.report.allure_page import AllureError, write_page_if_installed
-        from requorum.audit.report.render import RenderError, write_all
+        from requorum.audit.report.render import RenderError, read_report, write_all
 
         try:
-            page = write_all(self._run.folder)
+            report = read_report(self._run.folder)
+            page = write_all(self._run.folder, report)
         except (OSError, RenderError) as error:
             return _unwritten_report(self._run.folder, error)
+        if loss := account_of(report).answers.get("data_loss"):
+            self.stated_loss = loss.headline
         try:
             write_page_if_installed(self._run.folder)
         except AllureError as error:

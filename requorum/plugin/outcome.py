@@ -14,6 +14,7 @@ from requorum.audit.journal.records import (
     Noted,
     Planned,
     PlannedStep,
+    RunOutline,
     StepBegan,
     StepEnded,
 )
@@ -81,6 +82,8 @@ def tally(journal: Journal) -> Tally:
             total.writable_at = entry.at
         elif isinstance(record, Noted) and record.topic == "manual-task":
             total.manual_tasks.append(record.text)
+        elif isinstance(record, RunOutline):
+            total.manual_tasks += record.lasting_tasks
     total.changed = sum(change.result in ("done", "failed") for change in log.changes)
     total.simulated = [change for change in log.changes if change.result == "planned"]
     total.left_out, total.unknown = len(unfinished), len(log.unresolved)

@@ -19,6 +19,8 @@ def describe_choice(kept: str, other: str, loss: KeyLoss) -> str:
         sentences.append(
             f"{loses} what {other} has in {_count(loss.changed)} with another value: {_name(loss.changed)}."
         )
+    if loss.deleted.count:
+        sentences.append(f"{loses} the deletion of {_count(loss.deleted)} on {other}: {_name(loss.deleted)}.")
     if not sentences:
         # Only a comparison that leaves no doubt establishes that no key is lost.
         what = "data" if loss.doubt else "no key"

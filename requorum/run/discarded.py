@@ -13,16 +13,17 @@ from functools import cache
 from pathlib import Path
 from typing import Protocol
 
-from requorum.audit.journal.records import DISCARDED, KeysDiscarded, Noted, NoteTopic
-from requorum.audit.report.discarded import merge_alike
+from requorum.audit.journal.records import DISCARDED, KeysDiscarded, Noted
+from requorum.audit.report.discarded import describe_counts, merge_alike
 from requorum.common import invocation
 from requorum.common.consent import LossKind
 from requorum.common.parsing.utf8 import escape
-from requorum.common.text import plural, size
+from requorum.common.text import size
 from requorum.common.wording import command, lines
+from requorum.etcd.storage.keyless import AuthLoss
 from requorum.offline.backups.format import SavedFile
 from requorum.offline.local_disk import measure_locally
-from requorum.offline.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
+from requorum.offline.salvage.reading.sides import CHANGED, DELETED, ONLY_DISCARDED, Sides, explain_failure
 from requorum.offline.salvage.reading.source import Source, open_remains, open_source
 from requorum.remote.atomic_file import atomic_file
 from requorum.run.base_run import BaseRun
@@ -61,8 +62,12 @@ def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData) ->
     for record in records:
         run.journal.add(record)
     for record in merge_alike(records):
-        topic: NoteTopic = "manual-task" if is_chosen and (record.only_count or record.changed_count) else ""
-        run.journal.add(Noted(run.step, CONTROL_NODE, _describe(record, run.folder), topic))
+        text = _describe(record, run.folder)
+        if is_chosen and record.has_loss:
+            task = f"Review the lost writes. {text}"
+            run.journal.add(Noted(run.step, CONTROL_NODE, task, "manual-task", is_lasting=True))
+        else:
+            run.journal.add(Noted(run.step, CONTROL_NODE, text))
 
 
 def require_room(folder: Path, needed: int) -> None:
@@ -76,7 +81,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
     (run.folder / DISCARDED).mkdir(mode=0o700, exist_ok=True)
     names = hashlib.sha256()
     counts = Counter[str]()
-    first: dict[str, list[str]] = {ONLY_DISCARDED: [], CHANGED: []}
+    first: dict[str, list[str]] = {ONLY_DISCARDED: [], CHANGED: [], DELETED: []}
     with atomic_file(run.folder / name) as file:
         with open_remains(copy) as discarded:
             sides = Sides(kept, discarded)
@@ -90,10 +95,18 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
                 counts[sign] += 1
                 if counts[sign] <= KEYS_IN_REPORT:
                     first[sign].append(text[:_NAME_LENGTH] + "…" * (len(text) > _NAME_LENGTH))
+            auth_loss = sides.compare_users()
+        doubt = _describe_doubt(sides, auth_loss)
+        users = _escape_names(auth_loss.users if auth_loss else ())
+        roles = _escape_names(auth_loss.roles if auth_loss else ())
+        for kind, differing in (("Users", users), ("Roles", roles)):
+            if differing:
+                file.write(f"# {kind} that differ: {', '.join(differing)}\n".encode())
         get = invocation.subcommand(invocation.join(["get", str(copy.absolute()), "", "--prefix", *sides.get_options]))
         file.write(
             f"# {counts[ONLY_DISCARDED]} only in the old data of {member} ({ONLY_DISCARDED}), "
-            f"{counts[CHANGED]} with another value there ({CHANGED}). {sides.doubt}".rstrip().encode()
+            f"{counts[CHANGED]} with another value there ({CHANGED}), "
+            f"{counts[DELETED]} deleted there ({DELETED}). {doubt}".rstrip().encode()
         )
         if discarded.has_only_wal:
             get = ""  # `get` needs a database.
@@ -114,19 +127,35 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
         only=tuple(first[ONLY_DISCARDED]),
         changed_count=counts[CHANGED],
         changed=tuple(first[CHANGED]),
-        doubt=sides.doubt,
+        doubt=doubt,
+        deleted_count=counts[DELETED],
+        deleted=tuple(first[DELETED]),
+        users=users,
+        roles=roles,
     )
+
+
+def _escape_names(names: Sequence[str]) -> tuple[str, ...]:
+    return tuple(escape(name.encode(errors="surrogateescape")) for name in names)
+
+
+def _describe_doubt(sides: Sides, auth_loss: AuthLoss | None) -> str:
+    doubts = [sides.doubt]
+    if sides.may_hide_deletions:
+        doubts.append("It was compacted, so some of its deletions may not be listed.")
+    if auth_loss and not (auth_loss.users or auth_loss.roles):
+        doubts.append("It may have changes of authentication that cannot be listed, such as a new password.")
+    return " ".join(filter(None, doubts))
 
 
 def _describe(record: KeysDiscarded, folder: Path) -> str:
     subject = f"The old data of {', '.join(record.hosts)}"
     if not record.file:
         return f"{subject} has no list of discarded keys. {record.doubt}"
-    if not (record.only_count or record.changed_count):
+    if not record.has_loss:
         return f"{subject} shows no key or value that the kept data lacks. {record.doubt}".rstrip()
-    only = plural(record.only_count, "key", grouped=True)
     return lines(
-        f"{subject} has {only} that the kept data lacks, and {record.changed_count:,} with another value.",
+        describe_counts(subject, record),
         record.doubt,
         "To see their names, and to read that data:" if record.command else "To see their names:",
         command(invocation.join(["cat", str(folder.absolute() / record.file)])),

@@ -1,13 +1,15 @@
-"""What a recovery may lose. Each stage of the diagnosis sets its own part, and only `Loss.__str__` puts them into words.
+"""What a recovery may lose. Each stage of the diagnosis sets its own part.
 
-Journals and approved plans store that text, so it must not be reworded.
+Approved plans store the text of `Loss.__str__`, so it must not be reworded. The reports use the value of `Loss.assess`.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from enum import Enum
 
+from requorum.audit.journal.records import AssessedLoss, LossExtent
 from requorum.common.wording import lines
 
 
@@ -45,12 +47,50 @@ class Loss:
     """The hosts with another history that a salvage does not use."""
     volatile: tuple[str, ...] = ()
     """The parts of the text that change while nothing more is lost, such as a time from a log or a live revision."""
+    extent: LossExtent = "unknown"
+    """What `known` and `notes` amount to."""
+    is_past_unknown: bool = False
+    """The cluster may have lost writes before this run, for the reason in `known`."""
+    has_other_histories_writes: bool = False
+    """The kept history has every write of the discarded ones."""
+    counts: tuple[str, ...] = ()
+    """How many keys `known` concerns. That may change while clients write."""
+
+    def assess(self, members: Sequence[str]) -> AssessedLoss | None:
+        """Return the value for the journal; None if there is nothing to state."""
+        if not self:
+            return None
+        uncounted = replace(self, given_up=(), counts=(), has_replaced_writes=self._loses_replaced_writes())
+        has_unread_writes = (
+            self.unread is Unread.UNKNOWN or self.is_past_unknown or bool(self.earlier or self.uninspected)
+        )
+        return AssessedLoss(
+            extent=self._find_extent(),
+            reasons=tuple(uncounted._describe(with_answer=False).splitlines()),
+            forecasts=tuple(lines(*self.given_up, *self.counts).splitlines()),
+            read=tuple(name for name in members if name not in self.uninspected),
+            unread=self.uninspected,
+            has_unread_writes=has_unread_writes,
+            is_restated=replace(self, uninspected=()) == SINCE_FORCED,
+        )
+
+    def _find_extent(self) -> LossExtent:
+        if not self.why_none and self.extent != "none":
+            return self.extent
+        # The kept data loses nothing. "None" also needs evidence about all other data.
+        if self.unread is Unread.UNKNOWN or (self.why_none and self.uninspected):
+            return "unknown"
+        if self.earlier or self.left_out or self._loses_replaced_writes():
+            return "unknown"
+        if self.other_histories is not None and not self.has_other_histories_writes:
+            return "unknown"
+        return "none"
 
     @property
     def stable_lines(self) -> list[str]:
         """The text without its volatile parts, as a plan records it."""
         text = str(self)
-        for part in (*self.volatile, *self.given_up):
+        for part in (*self.volatile, *self.counts, *self.given_up):
             text = text.replace(f"\n{part}", "").replace(part, "")
         return text.splitlines()
 
@@ -58,7 +98,11 @@ class Loss:
         return bool(str(self))
 
     def __str__(self) -> str:
-        text = self._describe_kept_history()
+        return self._describe(with_answer=True)
+
+    def _describe(self, *, with_answer: bool) -> str:
+        """Return the text. A report has its own headline, and does without the answer "None" or "Unknown"."""
+        text = self._describe_kept_history(with_answer=with_answer or bool(self.earlier))
         if self.earlier:
             further = f"Further loss: {text}" if text else ""
             text = lines(*self.earlier, further)
@@ -76,16 +120,17 @@ class Loss:
             text += f"\nAny write that is only in the other history on {left_out} is lost. It stays in the backups."
         return text
 
-    def _describe_kept_history(self) -> str:
+    def _describe_kept_history(self, *, with_answer: bool) -> str:
         # `why_none` speaks only for the members that stay, so it does not apply if the replaced ones have more.
         if not self.why_none or self._loses_replaced_writes():
             unread = self.unread.value if self.unread else ""
-            return lines(self.known, unread, self.notes)
+            text = lines(self.known, unread, self.notes, *self.counts)
+            return f"Unknown. {text}" if self.is_past_unknown and with_answer else text
         # "None" needs evidence from every host.
         uninspected = ", ".join(self.uninspected)
         if uninspected:
             return f"No loss is known, but the data on {uninspected} could not be read. {self.why_none}"
-        return f"None. {self.why_none}"
+        return f"None. {self.why_none}" if with_answer else self.why_none
 
     def _is_kept_history_whole(self) -> bool:
         return bool(self.why_none) and not self.earlier and not self.uninspected

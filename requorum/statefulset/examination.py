@@ -237,6 +237,7 @@ def record_diagnosis(run: StatefulSetRun) -> None:
             advice=diagnosis.advice,
             survivor="",
             loss=diagnosis.loss,
+            assessed_loss=diagnosis.possible_loss.assess(run.inventory.pods),
             hosts=run.inventory.pods,
             recovery=run.recovery,
             codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),

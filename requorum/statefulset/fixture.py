@@ -9,6 +9,7 @@ from functools import partial
 from requorum.common import progress
 from requorum.common.problems import Problem, RefusalError
 from requorum.common.threads import map_concurrently
+from requorum.common.wording import Lasting
 from requorum.etcd.api.client import PROBE
 from requorum.offline.salvage.inspection.space import advise_on_writers
 from requorum.plugin.steps.assertions import require
@@ -122,13 +123,13 @@ class StatefulSet:
     def advice(self) -> list[str]:
         """Return what the operator should do once the cluster is recovered."""
         bump = self.run.bump
-        restarts = bump.result if bump and bump.clients_to_restart else ""
+        restarts = bump.task if bump else ""
         writers = advise_on_writers(self.work.usage)
         patroni = list_tasks(self.work.patroni, self.run.inventory.decisions) if self.work.patroni else []
         return [
             advise_on_fence(self.survey, self.work),
             restarts,
-            *patroni,
+            *map(Lasting, patroni),
             writers,
             advise_on_probe(self.work.fatal_alarm),
             describe_removal_hook(self._workload),

@@ -70,7 +70,7 @@ def fake_survey(run, **_):
     run.model = HostModel(dict.fromkeys("abc")) if run.mode == "plan" else None
     run.survey, run.recovery = {}, run.name
     run.diagnosis = HostDiagnosis(
-        verdict, ("The test sets this verdict.",), survivor="a", possible_loss=Loss("None."),
+        verdict, ("The test sets this verdict.",), survivor="a", possible_loss=Loss("None.", extent="none"),
         members=("a",), others=("b", "c"),
         joiners=("b", "c"),
     )

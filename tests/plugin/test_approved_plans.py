@@ -103,7 +103,7 @@ def test_unchanged_cluster_is_recovered_as_planned(project: Project, args: tuple
             'joiners=("b",)',
             ["The role of c: planned: fenced, rejoins now: fenced"],
         ),
-        ("conftest.py", 'Loss("None.")', 'Loss("All.")', ["The possible data loss: planned: None. now: All."]),
+        ("conftest.py", 'Loss("None."', 'Loss("All."', ["The possible data loss: planned: None. now: All."]),
         (
             "runbook/test_1_all.py",
             "run_phases(30,",

@@ -35,7 +35,7 @@ def steps_in(output: str) -> list[str]:
 @both
 def test_a_step_has_one_line_and_pytest_has_none(project: Project, args: tuple[str, ...]) -> None:
     result = project.run(*args)
-    result.assert_output(0, "The test sets this verdict.", "Data loss: None.", "RECOVERED 3 of 3")
+    result.assert_output(0, "The test sets this verdict.", "Data loss: None.", "RECOVERED 3 of 3", "data loss None.")
     assert steps_in(result.output) == [
         "ok 20 Touch the others, on b, c",
         "note 30 a: Point of no return: the old cluster ends here.",

@@ -1,6 +1,6 @@
 """Read the facts that a journal stores only as text: most are from the first release, which lacked some typed fields.
 
-Every release stores the statement of loss that way. This is the only module that matches message text. The
+Releases up to 0.7.0 store the statement of loss that way. This is the only module that matches message text. The
 texts below are a stored format: do not reword them.
 
 A record is upgraded in memory only. The hash chain covers the bytes in the file, so it still verifies.
@@ -15,11 +15,14 @@ from typing import Any
 
 from requorum.audit.journal.records import (
     ABORT_TOO_LATE,
+    AssessedLoss,
     ChangeEnded,
+    LossExtent,
     Noted,
     NoteTopic,
     PhaseEnded,
     Record,
+    RunOutline,
     VerdictGiven,
 )
 from requorum.common.text import diff_path
@@ -35,7 +38,8 @@ NEVER_WRITTEN = (
 )
 
 NOT_ASKED = "`confirm: false` in the inventory"
-UNREAD_WRITES = "How many there were is unknown."
+_SINCE_SNAPSHOT = ("Every write since the snapshot was taken", "Every write after the snapshot's revision")
+_UNREAD_WRITES = "How many there were is unknown."
 _LOSSLESS = (
     r"None\.( .*)?",
     r"Every acknowledged write in the WAL of \S+ is kept\.",
@@ -58,6 +62,13 @@ _TOPICS: dict[str, NoteTopic] = {
 
 def derive_fields(record: Record, stored: Container[str]) -> dict[str, Any]:
     """Return values for the typed fields that are not among the `stored` ones, derived from the record's text."""
+    fields = _derive_first_release(record, stored)
+    if isinstance(record, VerdictGiven | RunOutline) and record.loss and record.assessed_loss is None:
+        fields["assessed_loss"] = _parse_loss(record.loss, is_restated=not record.forces)
+    return fields
+
+
+def _derive_first_release(record: Record, stored: Container[str]) -> dict[str, Any]:
     match record:
         case Noted() if "topic" not in stored:
             return {"topic": note_topic(record.text)}
@@ -70,14 +81,16 @@ def derive_fields(record: Record, stored: Container[str]) -> dict[str, Any]:
     return {}
 
 
-def states_no_loss(text: str) -> bool:
-    """Return whether every line of a statement of loss is known to report none."""
+def _parse_loss(text: str, *, is_restated: bool) -> AssessedLoss:
+    """Return the value of a statement of loss. It is none only if every line is known to report none."""
     lines = [line.removeprefix("Within the kept history: ") for line in text.splitlines()]
-    return bool(lines) and all(re.fullmatch("|".join(_LOSSLESS), line) for line in lines)
-
-
-def states_unread_writes(text: str) -> bool:
-    return UNREAD_WRITES in text
+    extent: LossExtent = "unknown"
+    if all(re.fullmatch("|".join(_LOSSLESS), line) for line in lines):
+        extent = "none"
+    elif text.startswith(_SINCE_SNAPSHOT):
+        extent = "since-snapshot"
+    reasons = tuple(re.sub(r"^(None|Unknown)\. ?", "", text).splitlines())
+    return AssessedLoss(extent, reasons, has_unread_writes=_UNREAD_WRITES in text, is_restated=is_restated)
 
 
 def note_topic(text: str) -> NoteTopic:

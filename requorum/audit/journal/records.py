@@ -32,6 +32,8 @@ MemberState = Literal[
 DataState = Literal["", "intact", "gone", "damaged", "hidden", "other-history"]
 NoReturn = Literal["", "possible", "passed"]
 Availability = Literal["read", "missing", "damaged", "unread", "unrecorded"]
+LossExtent = Literal["none", "unknown", "some", "since-snapshot"]
+"""What is established about lost writes. Each value outweighs those before it."""
 
 INVENTORY_COPY, CONFIRMATION = "inventory.yaml", "confirmation.txt"
 """The files in a run's directory with the inventory as it was loaded, and with the text to confirm."""
@@ -88,6 +90,24 @@ class HostSurveyed:
 
 
 @dataclass(frozen=True)
+class AssessedLoss:
+    """What one diagnosis has established about the loss. `KeysDiscarded` adds the counts once the run has acted."""
+
+    extent: LossExtent
+    reasons: tuple[str, ...] = ()
+    """The lines that explain the extent."""
+    forecasts: tuple[str, ...] = ()
+    """The lines with counts from before the run."""
+    read: tuple[str, ...] = ()
+    """The members that were found serving or empty, or whose data was read."""
+    unread: tuple[str, ...] = ()
+    has_unread_writes: bool = False
+    """Writes may be lost that are in no data that was read, so any count is a lower bound."""
+    is_restated: bool = False
+    """It only stands in for the loss of an earlier run, which knew more."""
+
+
+@dataclass(frozen=True)
 class VerdictGiven:
     kind: ClassVar[str] = "verdict"
     verdict: str
@@ -115,6 +135,8 @@ class VerdictGiven:
     """The operator asks for a forced start, although the verdict is not `lost`."""
     inventory_decisions: tuple[str, ...] = ()
     """The decisions that keys of the inventory make, spelled as flags."""
+    assessed_loss: AssessedLoss | None = None
+    """The value that `loss` puts into words; None if no loss is stated."""
 
     @property
     def forces(self) -> bool:
@@ -255,6 +277,11 @@ class RunOutline:
     """Who decided what, in sentences."""
     backups: tuple[BackupVerified, ...] = ()
     before: StoreMeasured | None = None
+    assessed_loss: AssessedLoss | None = None
+    discarded: tuple[KeysDiscarded, ...] = ()
+    """Without the names of the keys."""
+    lasting_tasks: tuple[str, ...] = ()
+    """See `Noted.is_lasting`."""
 
     @property
     def forces(self) -> bool:
@@ -437,6 +464,8 @@ class Noted:
     text: str
     topic: NoteTopic = ""
     """What the note means to code; nothing depends on `text`."""
+    is_lasting: bool = False
+    """No later run can tell whether this manual task is done, so every run of the recovery lists it."""
 
 
 @dataclass(frozen=True)
@@ -530,6 +559,20 @@ class KeysDiscarded:
     """The first of the keys that have another value."""
     doubt: str = ""
     """Why the list is missing or may be incomplete."""
+    deleted_count: int = 0
+    deleted: tuple[str, ...] = ()
+    """The first of the keys that were deleted in the discarded data, and that the kept data still has."""
+    users: tuple[str, ...] = ()
+    """The users that were added, changed or deleted only in the discarded data."""
+    roles: tuple[str, ...] = ()
+
+    @property
+    def lost_keys(self) -> int:
+        return self.only_count + self.changed_count + self.deleted_count
+
+    @property
+    def has_loss(self) -> bool:
+        return bool(self.lost_keys or self.users or self.roles)
 
 
 @dataclass(frozen=True)

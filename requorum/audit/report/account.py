@@ -11,8 +11,9 @@ from typing import Literal
 
 from requorum.audit.journal.records import BackupVerified, RunOutline, StoreMeasured
 from requorum.audit.report.conclusion import Conclusion, conclude
-from requorum.audit.report.loss import assess_loss
-from requorum.audit.report.model import NoteReport, Report
+from requorum.audit.report.findings import list_task_notes
+from requorum.audit.report.loss import StatedLoss, assess_loss
+from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery, found_quorum, recovery_of
 from requorum.common.text import first_line, plural
 from requorum.common.times import between, whole_seconds
@@ -47,8 +48,7 @@ class Account:
     """By their names in summary.json, in the order in which to show them. One that does not apply is left out."""
     failed_hosts: tuple[str, ...]
     seconds_without_writes: float | None
-    lost_keys: int | None
-    """How many keys of discarded data the cluster lacks, or has with another value; None if they were not counted."""
+    loss: StatedLoss | None
     tasks: tuple[str, ...]
     """What a person still has to do, apart from repeating a run that did not finish."""
     before: StoreMeasured | None
@@ -86,7 +86,7 @@ def account_of(report: Report) -> Account:
         answers={name: answer for name, answer in answers.items() if answer and report.run},
         failed_hosts=tuple(host for host, _ in first.faults),
         seconds_without_writes=seconds_without_writes,
-        lost_keys=loss.key_count if loss else None,
+        loss=loss,
         tasks=tasks,
         before=before,
         after=after,
@@ -115,7 +115,9 @@ def _name_fault(report: Report, first: RunOutline) -> str:
         return "Quorum was lost"
     if first.verdict == "undelete":
         return "An undelete was requested"
-    if first.verdict == "unfinished" and not first.faults:
+    # A repair of a healthy cluster, such as a renewal, has this verdict from its first run on.
+    begins_repair = bool(report.repairs) and report.run is not None and report.run.recovery == first.run
+    if first.verdict == "unfinished" and not first.faults and not begins_repair:
         return "A recovery was unfinished"
     if not found_quorum(first):
         return "No member was serving"
@@ -125,6 +127,8 @@ def _name_fault(report: Report, first: RunOutline) -> str:
         return f"{plural(len(first.faults), 'member')} failed"
     if report.snapshot:
         return "A restore was requested"
+    if first.verdict == "unfinished":
+        return "No member had failed"
     has_problem = report.repairs or first.verdict != "healthy" or (report.ended and report.ended.exit)
     return "A problem was found" if has_problem else "Nothing"
 
@@ -198,9 +202,9 @@ def _list_tasks(report: Report) -> tuple[str, ...]:
     """Return the manual tasks. A run that was killed has them only in its notes."""
     if ended := report.ended:
         return tuple(filter(None, (ended.awaits, *ended.by_hand)))
-    events = (event for step in report.steps for event in step.all_events)
-    notes = (event for event in (*report.survey, *events) if isinstance(event, NoteReport))
-    return tuple(dict.fromkeys(note.text for note in notes if note.topic == "manual-task"))
+    tasks = [task for run in report.earlier for task in run.lasting_tasks]
+    tasks += [note.text for note in list_task_notes(report)]
+    return tuple(dict.fromkeys(tasks))
 
 
 def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks: tuple[str, ...]) -> Answer:

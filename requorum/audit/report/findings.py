@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from requorum.audit.journal.legacy import NOT_ASKED
 from requorum.audit.journal.records import Confirmed, HostSurveyed, StoreMeasured
-from requorum.audit.report.model import Report
+from requorum.audit.report.model import NoteReport, Report
 
 _STATES = {
     "not-serving": "running, but not serving",
@@ -46,6 +46,11 @@ def find_store_before(report: Report) -> StoreMeasured | None:
             if store.host in discarded.hosts and discarded.revision:
                 return replace(store, revision=discarded.revision, keys=discarded.key_count)
     return store
+
+
+def list_task_notes(report: Report) -> list[NoteReport]:
+    events = [*report.survey, *(event for step in report.steps for event in step.all_events)]
+    return [event for event in events if isinstance(event, NoteReport) and event.topic == "manual-task"]
 
 
 def list_decisions(report: Report) -> Iterator[str]:

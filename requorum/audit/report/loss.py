@@ -1,70 +1,142 @@
-"""Give the data loss of a recovery a headline of a few words. No I/O.
+"""Add up the data loss of a recovery's runs, and give it a headline of a few words. No I/O.
 
-Invariant: the headline is "None" only if the diagnosis has established that. Any other statement of loss counts as unknown.
+Invariant: the headline is "None" only if every run that has acted has established that. No later run takes a loss back.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
 
-from requorum.audit.journal.legacy import states_no_loss, states_unread_writes
+from requorum.audit.journal.records import AssessedLoss, KeysDiscarded, LossExtent, RunOutline
+from requorum.audit.report.discarded import describe_counts, merge_alike
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
 from requorum.common.text import plural
+from requorum.common.wording import lines
 
 _LABEL = "Data loss"
+_HEADLINES: dict[LossExtent, str] = {
+    "none": "None",
+    "unknown": "Unknown",
+    "some": "Some writes",
+    "since-snapshot": "Writes since the snapshot",
+}
+"""Each extent outweighs those before it."""
+_UNSEEN_RUN = AssessedLoss("unknown", ("See the first run's report.",), has_unread_writes=True)
 
 
 @dataclass(frozen=True, slots=True)
 class StatedLoss:
+    """The loss of a whole recovery. The terminal, both reports and summary.json show this value."""
+
     label: str
     headline: str
     detail: str
-    is_none: bool = False
-    key_count: int | None = None
+    total: AssessedLoss
+    counted: KeysDiscarded | None = None
+    """The longest list of discarded keys. Those of several hosts may overlap, so they are not added."""
+
+    @property
+    def is_none(self) -> bool:
+        return self.total.extent == "none"
 
 
 def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     """Return what was or may be lost; None for a check, an undelete, or a healthy cluster that the run has left alone."""
     if not recovery.concerns(report) or recovery.runs[-1].verdict == "undelete":
         return None
-    is_forced = any(run.forces for run in recovery.runs)
-    has_passed = bool(recovery.no_return.state)
-    text = recovery.loss
-    label = _LABEL
-    if report.terms.is_rollback and not has_passed:
+    if report.terms.is_rollback and not recovery.no_return.state:
         if report.ended and report.ended.exit == 0 and report.effective_changes:
             detail = f"The {report.terms.noun} was rolled back before {report.terms.no_return}."
-            return StatedLoss(label, "None from this recovery", detail, is_none=True)
+            return StatedLoss(_LABEL, "None from this recovery", detail, AssessedLoss("none"))
         return None
+
+    label = _choose_label(report, recovery)
+    lists = merge_alike(chain.from_iterable(run.discarded for run in recovery.runs))
+    losses = [*_list_losses(recovery), *_assess_lists(lists)]
+    if not losses:
+        detail = "The run found no plan that it could carry out."
+        return StatedLoss(label, "Not assessed", detail, AssessedLoss("unknown"))
+    total = _add_up(losses)
+    counted = [record for record in lists if record.has_loss]
+    if not counted:
+        return StatedLoss(label, _HEADLINES[total.extent], lines(*total.reasons, *total.forecasts), total)
+
+    longest = max(counted, key=lambda record: (record.lost_keys, len(record.users) + len(record.roles)))
+    lacks_data = any(not survey.record.reached or survey.record.data == "gone" for survey in report.hosts)
+    if lacks_data or len(counted) > 1:
+        total = replace(total, has_unread_writes=True)
+    counts = {"key": longest.lost_keys, "user": len(longest.users), "role": len(longest.roles)}
+    headline = ", ".join(plural(count, noun, grouped=True) for noun, count in counts.items() if count)
+    if total.has_unread_writes:
+        headline += " or more"
+    return StatedLoss(label, headline, lines(describe_counts("The old data", longest), *total.reasons), total, longest)
+
+
+def _choose_label(report: Report, recovery: Recovery) -> str:
+    if recovery.no_return.state:
+        return _LABEL
     if report.is_restore and (recovery.is_complete or recovery.runs[-1].verdict == RESTORE):
-        label = label if has_passed else "Data loss if the snapshot is restored"
-    elif not is_forced and not recovery.is_complete:
-        return StatedLoss(label, "Unknown", f"See the first run's report. This run found: {text}")
-    elif is_forced and not has_passed:
-        label = "Data loss if a new cluster is forced"
-
-    if counted := _count_discarded(report, label, text):
-        return counted
-    if not text:
-        return StatedLoss(label, "Not assessed", "The run found no plan that it could carry out.")
-    if states_no_loss(text) and not any(record.doubt for record in report.discarded):
-        return StatedLoss(label, "None", text.removeprefix("None. "), is_none=True)
-    return StatedLoss(label, "Unknown", text.removeprefix("Unknown. "))
+        return "Data loss if the snapshot is restored"
+    if any(run.forces for run in recovery.runs):
+        return "Data loss if a new cluster is forced"
+    return _LABEL
 
 
-def _count_discarded(report: Report, label: str, text: str) -> StatedLoss | None:
-    """Return the loss by the longest list of discarded keys. The lists of several hosts may overlap."""
-    lists = [record for record in report.discarded if record.only_count or record.changed_count]
-    if not lists:
-        return None
-    longest = max(lists, key=lambda record: record.only_count + record.changed_count)
-    count = longest.only_count + longest.changed_count
-    is_partial = len(lists) > 1 or any(record.doubt for record in report.discarded) or states_unread_writes(text)
-    is_partial = is_partial or any(not survey.record.reached or survey.record.data == "gone" for survey in report.hosts)
-    headline = plural(count, "key", grouped=True) + (" or more" if is_partial else "")
-    detail = (
-        f"The old data of {', '.join(longest.hosts)} has {plural(longest.only_count, 'key', grouped=True)} that the "
-        f"cluster lacks, and {longest.changed_count:,} with another value."
+def _list_losses(recovery: Recovery) -> list[AssessedLoss]:
+    """Return the losses that the runs have caused, and the one that is still planned."""
+    losses: list[AssessedLoss] = []
+    has_new_cluster = False
+    for index, run in enumerate(recovery.runs):
+        loss = run.assessed_loss
+        if loss is None or _is_superseded(run, recovery.runs[index + 1 :]):
+            continue
+        if has_new_cluster and loss.is_restated:
+            continue
+        losses.append(loss)
+        has_new_cluster = has_new_cluster or run.forces or run.verdict == RESTORE
+    # A run without a journal may have lost anything, unless a later one has found the cluster still unchanged.
+    is_unchanged = any(run.forces and run.found_past_no_return is False for run in recovery.runs)
+    if not recovery.is_complete and not is_unchanged:
+        losses.insert(0, _UNSEEN_RUN)
+    return losses
+
+
+def _is_superseded(run: RunOutline, later: Sequence[RunOutline]) -> bool:
+    """Return whether a run has not carried out its plan, and a later one has made another."""
+    if run.no_return or run.verdict == RESTORE:
+        return False
+    if run.forces:
+        return any(other.forces and not other.found_past_no_return for other in later)
+    return bool(later) and not run.actions
+
+
+def _assess_lists(lists: Sequence[KeysDiscarded]) -> list[AssessedLoss]:
+    losses = []
+    for record in lists:
+        if record.has_loss:
+            losses.append(AssessedLoss("some"))
+        if record.doubt:
+            reason = f"Some old data was not fully compared. {record.doubt}"
+            losses.append(AssessedLoss("unknown", (reason,), has_unread_writes=True))
+    return losses
+
+
+def _add_up(losses: Sequence[AssessedLoss]) -> AssessedLoss:
+    # Why one run has lost nothing would seem to contradict the loss of another.
+    explaining = [loss for loss in losses if loss.extent != "none"] or losses[:1]
+    unread = _unite(loss.unread for loss in losses)
+    return AssessedLoss(
+        extent=max((loss.extent for loss in losses), key=list(_HEADLINES).index),
+        reasons=_unite(loss.reasons for loss in explaining),
+        forecasts=_unite(loss.forecasts for loss in explaining),
+        read=tuple(name for name in _unite(loss.read for loss in losses) if name not in unread),
+        unread=unread,
+        has_unread_writes=any(loss.has_unread_writes for loss in losses),
     )
-    return StatedLoss(label, headline, f"{detail}\n{text}".rstrip(), key_count=count)
+
+
+def _unite(groups: Iterable[Sequence[str]]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(chain.from_iterable(groups)))

@@ -57,6 +57,7 @@ class NoteReport:
     host: str
     text: str
     topic: NoteTopic
+    is_lasting: bool = False
 
 
 @dataclass(frozen=True, slots=True)

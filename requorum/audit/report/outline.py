@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from requorum.audit.journal.records import Action, MemberState, NoReturn, RunOutline, StateChange
 from requorum.audit.report.conclusion import INTERRUPTED
-from requorum.audit.report.findings import find_store_before, list_decisions, list_faults
+from requorum.audit.report.findings import find_store_before, list_decisions, list_faults, list_task_notes
 from requorum.audit.report.model import Effect, NoteReport, PhaseReport, Report, StepReport
 
 
@@ -144,6 +144,9 @@ def outline_of(report: Report) -> RunOutline:
         decisions=tuple(list_decisions(report)),
         backups=tuple(report.backups),
         before=find_store_before(report),
+        assessed_loss=verdict.record.assessed_loss if verdict else None,
+        discarded=tuple(replace(record, only=(), changed=(), deleted=()) for record in report.discarded),
+        lasting_tasks=tuple(note.text for note in list_task_notes(report) if note.is_lasting),
     )
 
 

@@ -8,7 +8,7 @@ from typing import Literal
 
 from requorum.audit.journal.records import NoReturn, RunOutline
 from requorum.audit.report.model import Report
-from requorum.audit.report.outline import outline_of
+from requorum.audit.report.outline import MEANINGS, function_of, outline_of
 from requorum.common.times import between
 
 RESTORE = "restore"
@@ -29,7 +29,7 @@ class Outage:
     over_by: str = ""
     """The time of that later survey."""
     is_intended: bool = False
-    """A restore stopped a cluster that had quorum. `began` is when the last member was fenced."""
+    """A restore stopped a cluster that had quorum. `began` is when too few members were left."""
 
     @property
     def is_start_estimated(self) -> bool:
@@ -82,13 +82,6 @@ class Recovery:
         return tuple(dict.fromkeys(run.reason for run in self.runs if run.reason))
 
     @property
-    def loss(self) -> str:
-        """The possible data loss, as determined by the run that began a restore, or the last that was to force."""
-        if restores := [run for run in self.runs if run.verdict == RESTORE]:
-            return restores[0].loss
-        return next((run.loss for run in reversed(self.runs) if run.forces), self.runs[-1].loss)
-
-    @property
     def seconds_without_quorum(self) -> float | None:
         """The length of all outages; None if there is none, or the clocks contradict each other."""
         lengths = [between(outage.began, outage.ended) for outage in self.outages]
@@ -126,8 +119,36 @@ def _has_no_quorum(run: RunOutline) -> bool:
 
 def _stopped_by_run(run: RunOutline) -> str:
     """Return when a restore or a chosen force had stopped the cluster that its survey found serving; empty if it did not."""
-    fenced = [one.at for one in run.states if one.state == "fenced" and one.at > run.surveyed_at]
-    return max(fenced, default="") if _starts_new_cluster(run) and not _has_no_quorum(run) else ""
+    if not _starts_new_cluster(run) or _has_no_quorum(run):
+        return ""
+    surveyed = _list_surveyed_states(run)
+    serving = {host for host, state in surveyed.items() if state == "serving"}
+    quorum = len(surveyed) // 2 + 1
+    if len(serving) < quorum:  # Some hosts are not members of the serving cluster.
+        quorum = len(serving) // 2 + 1
+    for change in run.states:
+        if change.at > run.surveyed_at and change.state in ("fenced", "stopped"):
+            serving.discard(change.host)
+            if len(serving) < quorum:
+                return change.at
+    return ""
+
+
+def _restarted_by_abort(run: RunOutline) -> str:
+    """Return when an abort began to start the member that completes a majority, or else when it surveyed the cluster."""
+    surveyed = _list_surveyed_states(run)
+    running = {host for host, state in surveyed.items() if state not in ("fenced", "stopped")}
+    for action in sorted(run.actions, key=lambda action: action.began):
+        meaning = MEANINGS.get(function_of(action.step))
+        if meaning and meaning.after == "restored":
+            running.add(action.host)
+            if len(running) > len(surveyed) // 2:
+                return action.began
+    return run.surveyed_at
+
+
+def _list_surveyed_states(run: RunOutline) -> dict[str, str]:
+    return {change.host: change.state for change in run.states if change.at <= run.surveyed_at}
 
 
 def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
@@ -147,6 +168,8 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
             yield replace(current, ended=run.writable_at, end="write")
             yield from (Outage(began, ended, ended, "write") for began, ended in run.relapses)
             current, previous_end = None, run.writable_at
+        elif current and current.is_intended and run.result == "aborted":
+            current = replace(current, ended=_restarted_by_abort(run))
         elif current and _starts_new_cluster(run):  # the new cluster may have served writes that no run verified
             current = replace(current, ended=run.no_return_at or run.last)
     if current:

@@ -55,13 +55,13 @@ def render_results(report: Report, directory: Path) -> None:
         write_results(report, directory)
 
 
-def write_all(directory: Path) -> Path:
+def write_all(directory: Path, report: Report | None = None) -> Path:
     """Write or replace all reports in `directory`, and return the path of report.html.
 
     Only the run itself may call this; everything else uses `render_missing`. A broken hash chain is not an error here:
     the report shows it at the top. Raises OSError or RenderError.
     """
-    report = read_report(directory)
+    report = report or read_report(directory)
     for name, data in render_pages(report).items():
         write_atomically(directory / name, data)
     fresh = directory / f"{ALLURE}.new"

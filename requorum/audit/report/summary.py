@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from requorum.audit.integrity.seal import REPORT
 from requorum.audit.report.account import Answer, account_of
 from requorum.audit.report.conclusion import INTERRUPTED
+from requorum.audit.report.loss import StatedLoss
 from requorum.audit.report.model import Report
 
 JOURNAL_BROKEN = "journal-broken"
@@ -96,7 +97,8 @@ def summarize(report: Report) -> dict[str, object]:
         "failed_hosts": account.failed_hosts,
         "seconds": None if account.seconds is None else round(account.seconds, 3),
         "seconds_without_writes": account.seconds_without_writes,
-        "lost_keys": account.lost_keys,
+        "lost_keys": account.loss.counted.lost_keys if account.loss and account.loss.counted else None,
+        "loss": account.loss and _describe_loss(account.loss),
         "tasks": account.tasks,
         "keys_before": account.before and account.before.keys,
         "keys_after": account.after and account.after.keys,
@@ -115,4 +117,22 @@ def _describe(answer: Answer) -> dict[str, object]:
         "headline": answer.headline,
         "detail": answer.detail,
         "needs_attention": answer.needs_attention,
+    }
+
+
+def _describe_loss(loss: StatedLoss) -> dict[str, object]:
+    counted = loss.counted
+    return {
+        "extent": loss.total.extent,
+        "read": loss.total.read,
+        "unread": loss.total.unread,
+        "counts": counted
+        and {
+            "missing_keys": counted.only_count,
+            "changed_keys": counted.changed_count,
+            "deleted_keys": counted.deleted_count,
+            "users": len(counted.users),
+            "roles": len(counted.roles),
+            "is_lower_bound": loss.total.has_unread_writes,
+        },
     }

@@ -54,7 +54,7 @@ class AuthStore:
     roles: Mapping[str, tuple[Permission, ...]] = field(repr=False, hash=False)
 
     @property
-    def grants(self) -> tuple[object, ...]:
+    def grants(self) -> tuple[Mapping[str, object], Mapping[str, object]]:
         """Who may do what, for comparisons. It has no password hashes: before 3.5, each member salts them itself."""
         roles_of_user = {name: user.roles for name, user in self.users.items()}
         permissions_of_role = {name: frozenset(permissions) for name, permissions in self.roles.items()}

@@ -34,6 +34,8 @@ class KeyLoss:
     discarded_count: int | None = None
     doubt: str = ""
     """Why the comparison is incomplete, in a full sentence."""
+    deleted: KeySample = field(default_factory=KeySample, compare=False)
+    """Those of `only_kept` that the other side is known to have deleted. `reverse` cannot tell them."""
 
     def reverse(self) -> KeyLoss:
         """Return the cost of the opposite choice."""

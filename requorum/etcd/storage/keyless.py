@@ -9,7 +9,7 @@ difference in them counts only against a copy that is known to be the earlier on
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable
+from collections.abc import Generator, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
@@ -76,6 +76,20 @@ class Keyless:
         )
 
 
+UNWRITTEN = Keyless(
+    AuthStore(1, {}, {}), is_auth_enabled=False, leases=frozenset(), index=0, member_ids=frozenset(), revision=1
+)
+"""The state before the first entry of a new cluster."""
+
+
+@dataclass(frozen=True)
+class AuthLoss:
+    """The users and roles whose changes are lost. A change such as a new password leaves both empty."""
+
+    users: tuple[str, ...] = ()
+    roles: tuple[str, ...] = ()
+
+
 def read_keyless() -> Generator[list[Range], list[bytes], Keyless]:
     """Read the users, roles and leases of a database. The protocol is that of `read_db`."""
     db = yield from read_db()
@@ -119,6 +133,21 @@ def lacks_users(kept: Keyless, other: Keyless) -> bool:
     if other.auth.grants != kept.auth.grants:  # Each has made other changes.
         return True
     return other.is_auth_enabled and not kept.is_auth_enabled  # Only `auth enable` leaves the revision as it is.
+
+
+def find_auth_loss(kept: Keyless, other: Keyless) -> AuthLoss | None:
+    """Return the users and roles that differ; None unless `kept` lacks a change of `other`."""
+    if not (kept.auth.users or kept.auth.roles or other.auth.users or other.auth.roles):
+        return None
+    if not lacks_users(kept, other):
+        return None
+    kept_users, kept_roles = kept.auth.grants
+    other_users, other_roles = other.auth.grants
+    return AuthLoss(_list_differing(kept_users, other_users), _list_differing(kept_roles, other_roles))
+
+
+def _list_differing(kept: Mapping[str, object], other: Mapping[str, object]) -> tuple[str, ...]:
+    return tuple(name for name in sorted({*kept, *other}) if kept.get(name) != other.get(name))
 
 
 def _may_be_later(other: Keyless, kept: Keyless, *, may_have_parted: bool) -> bool:

@@ -244,6 +244,7 @@ def record_verdict(run: Run) -> None:
             advice=found.advice,
             survivor="" if found.restore else found.survivor,
             loss=found.loss,
+            assessed_loss=found.possible_loss.assess(run.inventory.host_names),
             hosts=run.inventory.host_names,
             recovery=run.recovery,
             codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),

@@ -15,6 +15,7 @@ from requorum.audit.journal.records import Mode
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
+from requorum.common.wording import Lasting
 from requorum.hosts.changes.model import HostModel
 from requorum.hosts.diagnosis.bump import describe_second_cluster
 from requorum.hosts.diagnosis.endpoints import host_addresses, names_used_by_clients
@@ -323,8 +324,8 @@ class Run(BaseRun):
         """Return what the operator has to do for the platforms after the recovery."""
         tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
-            tasks.insert(0, bump.result)
-        tasks[:0] = self.current_diagnosis.plan(PatroniPlan).tasks
+            tasks.insert(0, bump.task)
+        tasks[:0] = map(Lasting, self.current_diagnosis.plan(PatroniPlan).tasks)
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 
     def second_cluster_warning(self) -> str:

@@ -100,7 +100,9 @@ def precondition_counts(run: BaseRun) -> str:
     return Readiness(entry.record for entry in run.journal.entries()).describe_counts()
 
 
-def cluster_state(run: BaseRun, ended: Ended, final: Diagnosis | None, *, is_brief: bool = False) -> list[str]:
+def cluster_state(
+    run: BaseRun, ended: Ended, final: Diagnosis | None, stated_loss: str = "", *, is_brief: bool = False
+) -> list[str]:
     """Return the verdict, the survivor or snapshot, the members' health and the tasks that are left to the operator.
 
     The brief form does not repeat what the survey and the confirmation have shown.
@@ -114,12 +116,14 @@ def cluster_state(run: BaseRun, ended: Ended, final: Diagnosis | None, *, is_bri
         lines.append(labelled("survivor", ended.survivor))
     if ended.result == "recovered":
         lines += [labelled(*item) for one in procedures.active for item in one.results()]
-    if ended.result == "recovered" and (bump := run.bump) and bump.result not in ended.by_hand:
+    if ended.result == "recovered" and (bump := run.bump) and bump.task not in ended.by_hand:
         lines.append(labelled("revision", bump.result.partition("\n")[0]))  # the rest is a manual task
     diagnosis = run.current_diagnosis
     is_at_risk = (run.acts or diagnosis.verdict is Verdict.LOST) and not procedures.leading.terms.is_rollback
     if diagnosis.loss and is_at_risk and not is_summarized:
         lines.append(labelled("data loss", flowed(diagnosis.loss) if is_brief else diagnosis.loss))
+    elif stated_loss and ended.result == "recovered":
+        lines.append(labelled("data loss", f"{stated_loss}."))
     is_as_surveyed = not acted or ended.result == "refused"
     if (members := _members(ended, final)) and not (is_brief and is_as_surveyed):
         lines.append(labelled("members", members))

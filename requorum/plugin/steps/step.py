@@ -14,6 +14,7 @@ import pytest
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.common.problems import Problem
+from requorum.common.wording import Lasting
 from requorum.offline.backups.format import sha256_of
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
@@ -174,7 +175,7 @@ def note(text: str, topic: NoteTopic = "") -> None:
     if topic == "writable" and (reworded := hooks_of(context.run).reword_writable(text)):
         text = reworded
         topic = ""
-    context.run.journal.add(Noted(context.id, context.host, text, topic))
+    context.run.journal.add(Noted(context.id, context.host, text, topic, is_lasting=isinstance(text, Lasting)))
 
 
 def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
@@ -183,7 +184,7 @@ def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
         if isinstance(line, Problem) and line.host == current_step().host and not topic:
             note(str(replace(line, host="")))  # A plain note is already shown with the step's host.
         else:
-            note(str(line), topic)
+            note(line if isinstance(line, str) else str(line), topic)
 
 
 def skip(reason: str) -> NoReturn:

@@ -15,7 +15,9 @@ from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Inspector, Work
 
-NO_LOSS_IN_VOLUMES = "None. The volumes have no write that the new cluster will lack."
+_ALL_IN_VOLUMES = Loss(why_none="The volumes have no write that the new cluster will lack.")
+NO_LOSS_IN_VOLUMES = str(_ALL_IN_VOLUMES)
+"""How a rebuild's marker records that nothing is lost."""
 
 
 def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
@@ -37,8 +39,14 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
     if unread and (work.repairs or work.start):
         losses.append(describe_unread(unread))
     if not losses:
-        return Loss(NO_LOSS_IN_VOLUMES if work.rebuild else "None. A majority of the members has its data.")
-    return Loss(lines(*losses, *counts), volatile=counts)
+        return _ALL_IN_VOLUMES if work.rebuild else Loss(why_none="A majority of the members has its data.")
+    is_restore = work.rebuild is not None and work.rebuild.request.startswith(PLAIN_RESTORE)
+    return Loss(
+        lines(*losses),
+        counts=counts,
+        uninspected=tuple(dict.fromkeys([*unread, *work.unread])),
+        extent="since-snapshot" if is_restore else "unknown",
+    )
 
 
 def describe_unread(names: Sequence[str]) -> str:

@@ -35,3 +35,10 @@ def test_the_parts_are_worded_in_order(loss, expected):
 @pytest.mark.parametrize("doubt", [{"uninspected": ("a",)}, {"earlier": ("Gone.",)}])
 def test_another_history_does_not_hide_a_doubt_about_the_kept_one(doubt):
     assert "Within the kept history" in str(replace(NO_LOSS, other_histories="Other.", **doubt))
+
+
+def test_the_typed_parts_leave_the_lines_of_an_approved_plan_as_they_were():
+    loss = Loss("Emptied.", is_past_unknown=True, counts=("- 3 keys",), uninspected=("b",), extent="some")
+    assert loss.stable_lines == ["Unknown. Emptied."]
+    assessed = loss.assess(("a", "b"))
+    assert (assessed.reasons, assessed.forecasts, assessed.read) == (("Emptied.",), ("- 3 keys",), ("a",))

@@ -98,7 +98,9 @@ class FakeK3s(FakeCluster):
                 return result
             self.run = cluster.run
             if self.run.stage:
-                return Result(plan=self.read_plan(self.run))
+                plan = self.read_plan(self.run)
+                self.verify_stated_loss(self.run, plan)
+                return Result(plan=plan)
             problems = self.run.current_diagnosis.problems
             if any("saved-open-files" in problem.remedy for problem in problems):
                 return Result(plan=Plan(saves_open_files=True))

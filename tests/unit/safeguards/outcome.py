@@ -16,6 +16,8 @@ import pytest
 import yaml
 
 from requorum import inventory as inventories
+from requorum.audit.journal.legacy import derive_fields
+from requorum.audit.journal.records import VerdictGiven
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
@@ -31,7 +33,7 @@ from requorum.remote import RemoteError
 from requorum.run.base_run import BaseRun
 from requorum.run.verdict import Verdict
 from tests.unit.offline.backups.stored_backups import saved
-from tests.unit.safeguards.situation import Situation
+from tests.unit.safeguards.situation import NAMES, Situation, State
 
 PROJECT = Path(__file__).parents[3]
 _CHOOSE = Sources.choose
@@ -145,8 +147,26 @@ class FakeCluster(ABC):
                 result.add(diagnosis.problems)
             if not result.errors and cluster.run.acts:
                 result.plan = self.read_plan(cluster.run)
+                self.verify_stated_loss(cluster.run, result.plan)
             assert result.errors or result.plan or diagnosis.verdict is Verdict.HEALTHY
         return result
+
+    def verify_stated_loss(self, run: BaseRun, plan: Plan | None) -> None:
+        """Fail if a plan says "None" without having read every member, or although it gives up a write."""
+        diagnosis = run.current_diagnosis
+        loss = diagnosis.possible_loss.assess(NAMES)
+        if plan is None:
+            return
+        assert loss, "Every plan states its loss."
+        # The confirmation shows the text, and the reports show the value.
+        worded = derive_fields(VerdictGiven("", (), (), "", diagnosis.loss, NAMES), ())["assessed_loss"]
+        assert (loss.extent == "none") == (worded.extent == "none"), diagnosis.loss
+        for name, member in zip(NAMES, self.situation.members, strict=True):
+            if member.state is State.UNREACHABLE:
+                assert name in loss.unread, loss
+                assert loss.extent != "none", loss
+            elif member.data and loss.extent == "none":
+                assert plan.revision >= member.data.revision(), loss
 
     @contextmanager
     def _examine(self, mode: str, flags: Decisions, result: Result) -> Iterator[ManagedCluster | None]:

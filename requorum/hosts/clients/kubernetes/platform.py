@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
+from requorum.common.wording import Lasting
 from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.facts.host import HostFacts
@@ -100,7 +101,7 @@ class KubernetesPlatform(Platform[Run]):
         if plane is None:
             return tasks
         if bump and bump.clients_to_restart:  # without `masters`, the run itself reports the result of the bump
-            tasks.append(f"{bump.result}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS)
+            tasks.append(Lasting(f"{bump.task}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS))
         tasks += [str(problem) for name in plane.serving_at_end for problem in plane.obstacles(name)]
         final = run.hosts(Role.FINAL_MEMBERS)
         absent = [name for name in run.inventory.host_names if name not in final]

@@ -43,7 +43,7 @@ class RejoinedVoters:
     @property
     def loss_without_bump(self) -> str:
         return lines(
-            f"Unknown. {self.description}",
+            self.description,
             "Any write that reached only the lost members is lost, and clients may still have it in their caches.",
             "The revision is not bumped. Restart the API servers, the kubelets and every controller that watches them.",
         )

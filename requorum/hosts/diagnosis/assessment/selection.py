@@ -161,14 +161,21 @@ class Selection:
             return "0"
         return "-"
 
+    def keeps_every_write(self, inventory: Inventory) -> bool:
+        """Return whether it is established that nothing is lost with the other histories."""
+        return not (self.settled or self.entangled or self._accepts_loss(inventory))
+
+    def _accepts_loss(self, inventory: Inventory) -> bool:
+        # A discarded member that is still running can accept writes until it is fenced.
+        may_lose = self.settled or self.losing or any(facts.processes for facts in self.discarded)
+        return bool(may_lose) and inventory.consent.allows(LossKind.OTHER_HISTORY)
+
     def describe_loss(self, inventory: Inventory) -> str:
         """Return what is lost with the other histories. It has no counts, since they change while clients write."""
         names = names_of(self.discarded)
         mixed = names_of(self.entangled)
         text = f"The survivor has every write that is on {names}."
-        # A discarded member that is still running can accept writes until it is fenced.
-        may_lose = self.settled or self.losing or any(facts.processes for facts in self.discarded)
-        if may_lose and inventory.consent.allows(LossKind.OTHER_HISTORY):
+        if self._accepts_loss(inventory):
             text = f"Any write that is only on {names} is lost, as {acceptance(inventory)} allows. It stays in the backups."
         elif self.settled:  # It was not compared again, and an earlier run may have accepted its loss.
             text = f"The data on {names} is discarded. It stays in the backups."

@@ -304,7 +304,10 @@ def _explain_choice(
         f"The survivor is {chosen.name}. {reason}",
         *describe_uncommitted(chosen),
     )
-    return Choice(evidence, chosen, loss_if_forced(chosen, lacks))
+    loss = loss_if_forced(chosen, lacks)
+    if _is_behind(chosen, ranked) and chosen.revision < _best(ranked).revision:
+        loss = replace(loss, extent="some")
+    return Choice(evidence, chosen, loss)
 
 
 def _describe_refusals(ranked: Sequence[Candidate]) -> tuple[str, ...]:
@@ -409,7 +412,13 @@ def loss_if_forced(survivor: Candidate, lacks: str = "") -> Loss:
         entries = survivor.tail.description if survivor.tail else f"{discarded} entries"
         known = f"The uncommitted WAL entries of {name} are lost, because of `keep_tail: false`: {entries}."
     leader_loss = _describe_leader_loss(survivor)
-    return Loss(lines(lacks, known), Unread.UNKNOWN, leader_loss, volatile=(leader_loss,))
+    return Loss(
+        lines(lacks, known),
+        Unread.UNKNOWN,
+        leader_loss,
+        volatile=(leader_loss,),
+        extent="unknown" if lacks or discarded else "none",
+    )
 
 
 def _describe_leader_loss(survivor: Candidate) -> str:

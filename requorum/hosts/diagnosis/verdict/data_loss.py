@@ -109,16 +109,16 @@ def loss_with_quorum(
     """
     if unwritten:
         why = "Nothing was ever written to the running cluster through the v3 API."
-        return Loss(lines(f"Unknown. {why}", "Its members may have been emptied."))
+        return Loss(lines(why, "Its members may have been emptied."), is_past_unknown=True)
     if never_joined and anchor.api.status is not None:
         names = ", ".join(never_joined)
         position = f", which is at revision {anchor.api.status.revision}"
         text = lines(
-            f"Unknown. {names} never took part in the running cluster{position}.",
+            f"{names} never took part in the running cluster{position}.",
             "If your cluster was at a higher revision, do not continue.",
             f"In that case emptied hosts have bootstrapped this one, and your data is only on {names}.",
         )
-        return Loss(text, volatile=(position,))
+        return Loss(text, volatile=(position,), is_past_unknown=True)
     membership = _Membership(frozenset(member.id for member in listed.members))
     for facts in reached:
         if facts.forced_by is None:
@@ -137,10 +137,13 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     Args:
         hostless: The names of failed members whose hosts are not in the inventory.
     """
+    if not loss:
+        return loss
+    uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
+    loss = replace(loss, uninspected=tuple(uninspected))
     if not loss.why_none:
         return loss
     reached = reached_hosts(survey)
-    uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
     gone = [facts.name for facts in reached if not has_history(facts) and not facts.db_only_revision]
     gone += emptied_hosts(survey)
     unused_copies = [describe_unused_copies(facts) for facts in reached if facts.left_behind]
@@ -150,14 +153,14 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     if blank_voters and lacks_second_copy:
         others = ", ".join(dict.fromkeys([*(facts.name for facts in blank_voters), *uninspected, *gone]))
         text = lines(
-            f"Unknown. {names_of(blank_voters)} lost its data, and then helped to elect a leader that may have lagged.",
+            f"{names_of(blank_voters)} lost its data, and then helped to elect a leader that may have lagged.",
             f"Any write that reached only {others} is lost.",
             *unused_copies,
         )
-        return replace(loss, known=text, why_none="")
+        return replace(loss, known=text, why_none="", is_past_unknown=True)
     if unused_copies:
         return replace(loss, known=lines(*unused_copies), why_none="")
-    return replace(loss, uninspected=tuple(uninspected))
+    return loss
 
 
 def _is_inspected(facts: HostFacts | UnreachableHost) -> bool:

@@ -187,7 +187,7 @@ def _consider_rejoined_voters(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDia
             return replace(forced, proof=proof, meaning=meaning, settling=rejoined.is_electing)
     if not diagnosis.possible_loss:
         return diagnosis
-    return replace(diagnosis, possible_loss=Loss(rejoined.loss_without_bump))
+    return replace(diagnosis, possible_loss=Loss(rejoined.loss_without_bump, is_past_unknown=True))
 
 
 def _check_stoppable(diagnosis: HostDiagnosis, surveyed: Surveyed) -> HostDiagnosis:
@@ -209,7 +209,11 @@ def _add_other_histories(diagnosis: HostDiagnosis, surveyed: Surveyed, selection
     inventory = surveyed.inventory
     loss = diagnosis.possible_loss
     if loss:
-        loss = replace(loss, other_histories=selection.describe_loss(inventory))
+        loss = replace(
+            loss,
+            other_histories=selection.describe_loss(inventory),
+            has_other_histories_writes=selection.keeps_every_write(inventory),
+        )
     return replace(
         diagnosis,
         proof=(*selection.describe(), *diagnosis.proof),

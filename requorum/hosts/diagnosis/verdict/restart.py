@@ -194,7 +194,10 @@ def _choose_survivor(hosts: Hosts, ordered: list[HostFacts]) -> str:
 
 def _describe_loss(ahead: Mapping[str, str], members: list[HostFacts], quorum: int) -> Loss:
     gaps = [f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()]
-    return Loss(lines(*gaps, _describe_copies(members, quorum))) or NO_LOSS
+    copies = _describe_copies(members, quorum)
+    if gaps:
+        return Loss(lines(*gaps, copies and f"Unknown. {copies}"))
+    return Loss(copies, is_past_unknown=True) if copies else NO_LOSS
 
 
 def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
@@ -392,7 +395,7 @@ def _describe_copies(members: list[HostFacts], quorum: int) -> str:
     if len(members) - len(copies) >= quorum:
         return ""
     return lines(
-        f"Unknown. The data of {', '.join(copies)} was put back from a copy, which may be old.",
+        f"The data of {', '.join(copies)} was put back from a copy, which may be old.",
         "Later writes that no other member has are lost.",
     )
 

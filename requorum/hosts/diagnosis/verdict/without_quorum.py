@@ -113,6 +113,8 @@ def _as_chosen(diagnosis: HostDiagnosis, chosen: ChosenForce | None) -> HostDiag
 
 def _unread_writes(outage: Outage, survivor: Candidate) -> Unread:
     """Return what may be unaccounted for when this member is forced."""
+    if any(map(has_unverified_copy, outage.hosts.current)):
+        return Unread.UNKNOWN  # A copy that was put back may be older than what its member had acknowledged.
     unread = [voter for voter in outage.voters if not _is_accounted_for(voter, survivor)]
     # Even if such a voter has started after all, it cannot have committed anything without the members that were read.
     if outage.unstarted and outage.has_every_commit and all(voter.member in outage.unstarted for voter in unread):
@@ -121,8 +123,6 @@ def _unread_writes(outage: Outage, survivor: Candidate) -> Unread:
         return Unread.UNKNOWN
     if _has_dropped_voters(outage):
         return Unread.UNKNOWN  # The member list no longer shows whose data is missing.
-    if any(map(has_unverified_copy, outage.hosts.current)):
-        return Unread.UNKNOWN  # A copy that was put back may be older than what its member had acknowledged.
     return Unread.ALL_READ
 
 
@@ -200,7 +200,10 @@ def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:
     # The existing note says when the survivor lost its leader. That would mislead while the members have a quorum.
     if not any(map(is_in_quorum, hosts.not_stale)):
         notes.append(loss.notes)
-    notes.append(describe_uninspected(reached_hosts(outage.survey), hosts.emptied, hosts.inventory, survivor.revision))
+    ignored = describe_uninspected(reached_hosts(outage.survey), hosts.emptied, hosts.inventory, survivor.revision)
+    notes.append(ignored)
+    if loss.extent == "none" and (ignored or outage.unverified):
+        loss = replace(loss, extent="unknown")
     for member in outage.unverified:
         notes.append(
             f"If member {member.hex_id} has started after all, writes that only it has are lost, "

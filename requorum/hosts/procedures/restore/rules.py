@@ -174,7 +174,11 @@ def _weigh_losses(
         )
         later = lines(*in_replay) or f"Any write after revision {snapshot.revision} is lost."
         loss = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
-        return replace(roles, proof=(*roles.proof, *losses), possible_loss=Loss(loss))
+        return replace(
+            roles,
+            proof=(*roles.proof, *losses),
+            possible_loss=Loss(loss, extent="unknown" if snapshot.replayed else "since-snapshot"),
+        )
     if snapshot.replayed:
         return refusal(_replay_loss_problem(snapshot, [*in_replay, *losses]), proof=roles.proof)
     is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
@@ -196,7 +200,7 @@ def _weigh_losses(
 def _usual_loss(snapshot: Snapshot) -> Loss:
     """Return the loss if no host has data beyond the snapshot."""
     if snapshot.replayed is None:
-        return Loss(_SINCE_SNAPSHOT)
+        return Loss(_SINCE_SNAPSHOT, extent="since-snapshot")
     if snapshot.replayed.losses:
         return Loss(lines(*snapshot.replayed.losses))
     return Loss(why_none="The result has every write that the members' files record.")

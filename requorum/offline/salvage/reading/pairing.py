@@ -11,9 +11,10 @@ import sqlite3
 from array import array
 from collections.abc import Iterator
 from contextlib import closing
+from typing import NamedTuple
 
 from requorum.common import progress
-from requorum.etcd.storage.backend import find_buckets, user_key
+from requorum.etcd.storage.backend import find_buckets, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Item, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import leaves, page_at
 from requorum.etcd.storage.mvcc import KeyRange
@@ -33,10 +34,30 @@ _NOWHERE = 0
 _PUT_NAME_BYTES = 17
 """The length of the revision under which a value is stored. That of a deletion is longer."""
 _DIGEST_BYTES = 16
+_CREATE_REVISION_FIELD = 2
 _VALUE_FIELD = 5
 _Record = tuple[bytes, bytes, int]
 """The revision under which it is stored, its content and its place."""
 _END: _Record = (b"\xff", b"", _NOWHERE)
+
+
+class Difference(NamedTuple):
+    """A key that differs, with the place of its newest record on each side."""
+
+    sign: str
+    key: bytes
+    old_place: int
+    new_place: int
+
+    @property
+    def is_in_old(self) -> bool:
+        """The old side has a record of the key, which may be its deletion."""
+        return self.old_place != _NOWHERE
+
+    @property
+    def is_superseded(self) -> bool:
+        """The new side has the old side's newest record too, and a later one."""
+        return bool(self.old_place & _IS_SHARED)
 
 
 class Side:
@@ -55,6 +76,14 @@ class Side:
         self._last_page = -1
         self._last_items: list[Item] = []
         self._wal_digests = bytearray()
+        self._wal_creations = array("Q")
+        self.last_shared = b""
+        """The name of the last record that both databases have."""
+
+    @property
+    def shared_revision(self) -> int:
+        """The revision up to which both databases are known to have one history."""
+        return revision_of(self.last_shared)[0] if self.last_shared else 0
 
     @property
     def size(self) -> int:
@@ -77,16 +106,26 @@ class Side:
     def read_wal(self) -> Iterator[tuple[bytes, int]]:
         """Yield the key and the place of each change."""
         for number, change in enumerate(self.wal):
-            self._wal_digests += _digest(parse(change.record).bytes(_VALUE_FIELD))
+            record = parse(change.record)
+            self._wal_digests += _digest(record.bytes(_VALUE_FIELD))
+            self._wal_creations.append(record.number(_CREATE_REVISION_FIELD))
             yield change.key, _IN_WAL + number * _NEXT_RECORD + _HAS_VALUE * bool(change.record)
 
     def value_at(self, place: int) -> bytes:
         """Return the value of a record in the database."""
+        return parse(self._record_at(place)).bytes(_VALUE_FIELD)
+
+    def create_revision_at(self, place: int) -> int:
+        if place < _IN_WAL:
+            return parse(self._record_at(place)).number(_CREATE_REVISION_FIELD)
+        return self._wal_creations[(place - _IN_WAL) // _NEXT_RECORD]
+
+    def _record_at(self, place: int) -> bytes:
         leaf, rest = divmod(place, _NEXT_LEAF)
         if self._pages[leaf] != self._last_page and self.source.image and self._meta:
             self._load(page_at(self.source.image, self._meta, self._pages[leaf]))
         _, _, record = self._last_items[rest // _NEXT_RECORD]
-        return parse(record).bytes(_VALUE_FIELD)
+        return record
 
     def digest_at(self, place: int) -> bytes:
         if place < _IN_WAL:
@@ -107,6 +146,12 @@ def _digest(value: bytes) -> bytes:
 
 def compare(old: Side, new: Side) -> Iterator[tuple[str, bytes]]:
     """Yield `-`, `~` or `+` with each key that differs, in etcd's order. Raises DataError and OSError."""
+    for difference in find_differences(old, new):
+        yield difference.sign, difference.key
+
+
+def find_differences(old: Side, new: Side) -> Iterator[Difference]:
+    """Yield the keys of `compare` with their records. Raises DataError and OSError."""
     try:
         with closing(sqlite3.connect("")) as sql:  # SQLite unlinks this file as soon as it has opened it.
             sql.executescript("PRAGMA journal_mode = OFF; CREATE TABLE records (key, old, new)")
@@ -121,7 +166,7 @@ def compare(old: Side, new: Side) -> Iterator[tuple[str, bytes]]:
                     if not old_place & new_place & _IS_SHARED:
                         task.advance(1)
                         if sign := _judge(old, old_place, new, new_place):
-                            yield sign, key
+                            yield Difference(sign, key, old_place, new_place)
     except sqlite3.OperationalError as error:
         raise OSError(f"the index of the keys cannot be kept in TMPDIR or /var/tmp: {error}") from None
 
@@ -136,6 +181,7 @@ def _pair_records(old: Side, new: Side) -> Iterator[tuple[bytes, int, int]]:
         while min(old_name, new_name) != _END[0]:
             if old_name == new_name and old_record == new_record:
                 row = user_key(old_record), old_place | _IS_SHARED, new_place | _IS_SHARED
+                old.last_shared = new.last_shared = old_name
                 old_name, old_record, old_place = next(old_records, _END)
                 new_name, new_record, new_place = next(new_records, _END)
             elif old_name <= new_name:

@@ -11,14 +11,24 @@ from pathlib import Path
 
 import pytest
 
+from requorum.audit.journal.file import Journal
 from requorum.audit.journal.legacy import NOT_ASKED
-from requorum.audit.journal.records import BackupVerified, Confirmed, Ended, KeysDiscarded, StoreMeasured
+from requorum.audit.journal.records import (
+    BackupVerified,
+    Confirmed,
+    Ended,
+    KeysDiscarded,
+    Noted,
+    RepairFound,
+    StoreMeasured,
+)
 from requorum.audit.report.account import account_of
 from requorum.audit.report.html import render_page
 from requorum.audit.report.render import read_report, render_missing, write_all
 from requorum.audit.report.summary import summarize
 from requorum.common.text import visible
 from requorum.common.times import duration
+from requorum.plugin.outcome import tally
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, Loss, Unread
 from tests.unit.audit import journals, recoveries, sealed_runs
 from tests.unit.audit.report.pages import RUNS, Page
@@ -112,6 +122,7 @@ def test_allure_does_not_show_a_possible_loss_as_a_full_success(tmp_path: Path) 
 def test_the_headline_is_none_only_if_nothing_can_be_lost(tmp_path: Path, loss: Loss, headline: str) -> None:
     answer = account_of(write(tmp_path, changing=with_fields("verdict", loss=str(loss)))).answers["data_loss"]
     assert (answer.headline, answer.needs_attention) == (headline, headline != "None")
+    assert loss.assess(()).extent == headline.lower()
 
 
 @pytest.mark.parametrize(("unread", "headline"), [(Unread.ALL_READ, "12 keys"), (Unread.UNKNOWN, "12 keys or more")])
@@ -237,3 +248,64 @@ def test_every_printed_page_has_the_runs_name_as_text_and_a_number(tmp_path: Pat
     style = render_page(report).partition("</style>")[0]
     assert rf'@bottom-left {{ content: "a\000022 \00003c \00002f style\00003e , run {report.run.run}"; }}' in style
     assert "counter(page)" in style
+
+
+LOSSLESS = Loss("Any words.", Unread.ALL_READ, extent="none")
+UNREAD = replace(LOSSLESS, unread=Unread.UNKNOWN)
+
+
+def stating(loss, verdict="lost"):
+    change = with_fields("verdict", loss=str(loss), assessed_loss=loss.assess(recoveries.HOSTS[:3]))
+    return [(seconds, change(record)) for seconds, record in recoveries.survey(("stopped",) * 3, verdict)]
+
+
+@pytest.mark.parametrize(
+    ("first", "has_forced", "second", "headline"),
+    [
+        (UNREAD, True, stating(LOSSLESS), "Unknown"),
+        (UNREAD, False, stating(LOSSLESS), "None"),
+        (LOSSLESS, True, stating(SINCE_FORCED, "unfinished"), "None"),
+        (LOSSLESS, True, stating(replace(SINCE_FORCED, has_replaced_writes=True), "unfinished"), "Unknown"),
+    ],
+)
+def test_the_losses_of_two_runs_add_up(tmp_path: Path, first, has_forced, second, headline) -> None:
+    answers_of(tmp_path, stating(first), recoveries.forced() if has_forced else recoveries.step("test_fence", 1))
+    assert answers_of(tmp_path, second, name=recoveries.SECOND)["data_loss"].headline == headline
+
+
+def test_a_later_run_keeps_the_counts_and_the_lasting_tasks(tmp_path: Path) -> None:
+    records = [
+        KeysDiscarded(("b",), only_count=2, deleted_count=20, users=("ada",)),
+        Noted("", "", "Restart the clients.", "manual-task", is_lasting=True),
+        Noted("", "", "Keep b off.", "manual-task"),
+    ]
+    answers_of(tmp_path, stating(LOSSLESS), recoveries.forced(), [(0, record) for record in records])
+    summary = summarize(recoveries.write_run(tmp_path, recoveries.SECOND, stating(SINCE_FORCED, "unfinished")))
+    assert summary["account"]["data_loss"]["headline"] == "22 keys, 1 user"
+    assert (summary["loss"]["extent"], summary["loss"]["counts"]["deleted_keys"]) == ("some", 20)
+    assert summary["tasks"] == ("Restart the clients.",)
+    assert tally(Journal(tmp_path / recoveries.SECOND / "journal.jsonl")).manual_tasks == ["Restart the clients."]
+
+
+def test_a_doubt_about_the_old_data_is_the_reason_for_unknown(tmp_path: Path) -> None:
+    answers = answers_of(tmp_path, stating(NO_LOSS, "restore"), [(0, KeysDiscarded(("b",), doubt="It is torn."))])
+    assert str(answers["data_loss"]) == "Unknown. Some old data was not fully compared. It is torn."
+
+
+def test_the_loss_of_a_restore_is_not_unknown(tmp_path: Path) -> None:
+    answers = answers_of(tmp_path, stating(Loss("Any words.", extent="since-snapshot"), "restore"))
+    assert answers["data_loss"].headline == "Writes since the snapshot"
+
+
+def test_a_renewal_is_no_unfinished_recovery(tmp_path: Path) -> None:
+    repair = RepairFound("certificates", "Renew", recoveries.HOSTS, is_alone=True, no_return_steps=())
+    answers = answers_of(tmp_path, recoveries.survey(HEALTHY, "unfinished"), [(0, repair)])
+    assert answers["what_broke"].headline == "No member had failed"
+
+
+def test_an_aborted_restore_has_no_quorum_from_the_second_stop_to_the_second_start(tmp_path: Path) -> None:
+    answers_of(tmp_path, recoveries.survey(HEALTHY, "restore"), *(recoveries.step("test_fence", n) for n in range(3)))
+    starts = [recoveries.step("test_remove_fence", n) for n in range(3)]
+    parts = (recoveries.survey(("fenced",) * 3, "unfinished"), *starts, ending("aborted", ""))
+    report = recoveries.write_run(tmp_path, recoveries.SECOND, *parts, mode="abort")
+    assert summarize(report)["seconds_without_writes"] == 3 * 3600 - 10 + 5

@@ -100,8 +100,8 @@ def test_each_member_shows_the_steps_that_ran_on_all_hosts(tmp_path: Path) -> No
         assert {"restore", "start"} <= {label.text for label in lane.action_labels}
 
 
-@pytest.mark.parametrize(("state", "value"), [("stopped", "at least 29 s"), ("serving", "at least 14 s")])
-def test_a_healthy_cluster_has_quorum_until_it_is_fenced(tmp_path: Path, state: MemberState, value: str) -> None:
+@pytest.mark.parametrize(("state", "value"), [("stopped", "at least 29 s"), ("serving", "at least 19 s")])
+def test_a_healthy_cluster_has_quorum_until_a_majority_is_fenced(tmp_path: Path, state: MemberState, value: str) -> None:
     assert facts(restored(tmp_path, (state,) * 3))["Time without quorum"].value == value
 
 

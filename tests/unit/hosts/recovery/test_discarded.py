@@ -24,10 +24,13 @@ from requorum.hosts.recovery.discarded.hosts import HostData
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.run import Run
 from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups.snapshot_file import read_file
+from requorum.offline.salvage.compaction import write_compacted
 from requorum.offline.salvage.reading.sides import measure_loss
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote.probes.disk import Room
 from requorum.run import discarded as listing
+from requorum.run.choices import describe_choice
 from requorum.run.diagnosis import RepairWork
 from requorum.run.discarded import KEYS_IN_REPORT, list_discarded
 from requorum.run.snapshots.search import search_runs
@@ -36,6 +39,7 @@ from tests.unit.builders import conf, inventory, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
+from tests.unit.safeguards.situation import Data
 
 KEPT = {b"/same": b"1", b"/changed": b"1", b"/kept": b"1"}
 OLD = {b"/same": b"1", b"/changed": b"hunter2", b"/only<b>\n\xff": b"hunter3", b"/only2": b""}
@@ -212,3 +216,42 @@ def test_a_restore_fetches_what_it_moved_aside_and_no_search_recommends_that(run
     [record] = recorded(run, KeysDiscarded)
     assert (record.only_count, record.changed) == (2, ("/changed",)), record.doubt
     assert search_runs(tmp_path) == []
+
+
+def compare_files(run: Run, kept: Path, old: Path) -> KeysDiscarded:
+    data = FakeData(run.folder, {})
+    data.kept = lambda: kept
+    data.copies = lambda member: [old]
+    list_discarded(run, ["a"], data)
+    return recorded(run, KeysDiscarded)[-1]
+
+
+def with_deletion(path: Path, key: bytes) -> Path:
+    buckets = SnapshotStore(database(path.with_name("base.db"), KEPT).read_bytes()).contents()
+    deletion = ((5).to_bytes(8, "big") + b"_" + bytes(8) + b"t", text_field(1, key))
+    write_database(path, buckets | {b"key": [*buckets[b"key"], deletion]})
+    return path
+
+
+def test_an_undone_deletion_is_listed_and_a_new_key_is_not(run: Run, tmp_path: Path) -> None:
+    kept = database(tmp_path / "kept.db", KEPT | {b"/new": b""})
+    old = with_deletion(tmp_path / "old.db", b"/same")
+    record = compare_files(run, kept, old)
+    assert (record.deleted, record.lost_keys, record.doubt) == (("/same",), 1, "")
+    assert (run.folder / record.file).read_text().startswith("+ /same\n#")
+    assert "/same" in write_all(run.folder).read_text()
+    assert "loses the deletion of 1 key on b: /same." in describe_choice("a", "b", measure_loss(kept, old))
+
+
+@pytest.mark.parametrize(("key", "deleted"), [(b"/same", ("/same",)), (b"/kept", ())])
+def test_a_compacted_deletion_is_listed_or_doubted(run: Run, tmp_path: Path, key: bytes, deleted: tuple) -> None:
+    write_compacted(read_file(with_deletion(tmp_path / "old.db", key), "old"), tmp_path / "compacted.db")
+    record = compare_files(run, database(tmp_path / "kept.db", KEPT), tmp_path / "compacted.db")
+    assert (record.deleted, bool(record.doubt)) == (deleted, not deleted)
+
+
+def test_a_user_is_lost_only_with_the_later_data(run: Run, tmp_path: Path) -> None:
+    for moment in ("current", "with-user"):
+        (tmp_path / moment).write_bytes(Data(moment).snapshot())
+    assert compare_files(run, tmp_path / "current", tmp_path / "with-user").users == ("joiner",)
+    assert not compare_files(run, tmp_path / "with-user", tmp_path / "current").has_loss

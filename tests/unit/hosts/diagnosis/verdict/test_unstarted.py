@@ -8,11 +8,13 @@ import pytest
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.hazards.misplaced_data import COPY_PREFIX
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.run.loss import Unread
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
@@ -20,6 +22,7 @@ from tests.unit.builders import (
     healthy,
     inventory,
     leaderless,
+    machine,
     member,
     members,
     name,
@@ -50,6 +53,12 @@ def test_member_that_cost_the_quorum_is_dropped_and_the_intended_host_joins() ->
     assert (found.unstarted, found.unknown_members) == ((member(9, started=False),), ())
     assert "No write is unaccounted for" in found.loss
     assert NAMED in proof(found)
+
+
+def test_a_copy_that_was_put_back_may_still_lack_writes() -> None:
+    copy = data(0, GROWING)
+    host = replace(leaderless(0, copy), machine=machine(0, data_entries=("member", f"{COPY_PREFIX}{copy.last[1]}-r1")))
+    assert diagnose(inventory(2), survey(host, emptied(1))).possible_loss.unread is Unread.UNKNOWN
 
 
 def test_uncommitted_addition_is_dropped_too() -> None:
