@@ -15,7 +15,7 @@ from functools import cache, lru_cache
 from itertools import count, groupby
 
 from requorum.offline.logs.errors import quote_line
-from requorum.offline.logs.situations import NEW_ELECTION, ROUTINE, SITUATIONS, WORKING, Sign, Situation
+from requorum.offline.logs.situations import HARMLESS, NEW_ELECTION, ROUTINE, SITUATIONS, WORKING, Sign, Situation
 from requorum.offline.logs.times import seconds_between
 
 _LETTERS = string.ascii_letters + "\n"
@@ -48,7 +48,7 @@ class Finding:
     line: str
     """The last of them, redacted and safe to print."""
     has_ended: bool
-    """It is not current: a later line has ended it, or its lines are old or occasional in the log of a working cluster."""
+    """It is not current: it is harmless, a later line has ended it, or it is old or occasional in a working cluster."""
     file: str = ""
     """The log that shows it, if several were read."""
 
@@ -79,19 +79,24 @@ def scan(blocks: Iterable[bytes]) -> list[Finding]:
     """Return the situations in a log, with causes before their consequences. Blocks may end within a line."""
     tallies = [_Tally(situation) for situation in SITUATIONS]
     working_line = b""
+    first_lines: list[bytes] = []
     for text in _whole_lines(blocks):
+        if len(first_lines) < 2 and text.strip():
+            first_lines += text.strip().split(b"\n", 1)
         working_line = _count_lines(text, tallies) or working_line
     _escalate_elections(tallies)
     findings = []
     for tally in tallies:
         if tally.count:
-            has_ended = not _is_current(tally, working_line)
+            has_ended = not _is_current(tally, working_line, is_one_line=len(first_lines) == 1)
             findings.append(Finding(tally.situation, tally.count, _quote(tally.line, tally.phrase), has_ended))
     return findings
 
 
-def _is_current(tally: _Tally, working_line: bytes) -> bool:
+def _is_current(tally: _Tally, working_line: bytes, *, is_one_line: bool) -> bool:
     """Return whether a situation lasts at the end of the log. `working_line` is the last one of a cluster at work."""
+    if tally.situation.repeats == HARMLESS:
+        return is_one_line
     if not tally.situation.repeats or not working_line:
         return bool(tally.recent)
     if len(tally.recent) < tally.situation.repeats:

@@ -49,7 +49,7 @@ WORKING = (
 """The phrases of a cluster at work. Only a log that has one can show that a warning is old or occasional."""
 NEW_ELECTION = "is starting a new election"
 HARMLESS = sys.maxsize
-"""The `repeats` of a situation that is no fault of a working cluster, however frequent it is."""
+"""The `repeats` of a situation that is no fault, however frequent it is. It is the answer only to a single message."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -86,6 +86,7 @@ ROUTINE: tuple[Sign, ...] = (
     ("failed to lock file", "already locked"),  # The purge has reached a WAL segment that is still in use.
     "alarm disarmed",
     "OOMKilled: false",
+    ("currently unable to handle the request", "metrics.k8s.io"),  # Only an add-on of the API server is down.
     # The API server dials every endpoint, and cancels the connections that it does not need.
     *_each_with(("addrConn.createTransport failed",), "operation was canceled", "context canceled"),
 )
@@ -269,7 +270,10 @@ SITUATIONS = (
         "The cluster knows this member, but its data directory is empty. Check that the right disk is mounted there. "
         "The plan looks for the data, and otherwise shows how the host would join as a new member.",
         "repairs.md#deleted-or-misplaced-data",
-        messages.BOOTSTRAPPED,
+        (
+            *messages.BOOTSTRAPPED, "has previously registered with discovery service",
+            "member has been registered with discovery service", "could not find valid cluster configuration",
+        ),
         ended_by=_LOADED,
     ),
     Situation(
@@ -338,6 +342,19 @@ SITUATIONS = (
         ),
         command=CHECK,
         ended_by=_RECONNECTED, repeats=3,
+    ),
+    Situation(
+        "api-missing", "A client asks for an API that is off", ("Failed to get list of machines ... 404 page not found",),
+        "The endpoint answers, but lacks this API. The v2 API is off by default from etcd 3.4 on, so Patroni needs "
+        "`etcd3` instead of `etcd` in its settings. The two APIs do not share their keys, so all nodes of a Patroni "
+        "cluster must use the same one. For v3 over HTTP, check `enable-grpc-gateway` in etcd's settings, and that the "
+        "endpoint is a client port.",
+        _VERDICT,
+        (
+            *_each_with(("page not found",), "Failed to get list of machines", "EtcdException", "got malformed"),
+            "gRPC gateway is not enabled in etcd",
+        ),
+        command=CHECK, ended_by=_RECONNECTED, repeats=1,
     ),
     Situation(
         "name-unresolved", "A host name does not resolve", ("no such host",),
@@ -486,7 +503,7 @@ SITUATIONS = (
             "unhealthy cluster", "is unhealthy", "etcd failed: reason withheld", "serving /health false",
             "/health error", "cluster is not healthy", "failed to test data store connection",
             "failed to test etcd connection", "failed to get etcd status", "waiting for etcd server to become available",
-            "etcd-readiness failed",
+            "etcd-readiness failed", "Slow etcd operation",
         ),
         ended_by=_SERVES, repeats=5, is_indirect=True,
     ),
@@ -499,6 +516,11 @@ SITUATIONS = (
             "connection refused", "no route to host", ("i/o timeout", "dial"), "etcdserver: server stopped",
             "cluster is unavailable or misconfigured", "addrConn.createTransport failed", "no available endpoints",
             "unable to create storage backend", "network is unreachable",
+            # An open connection of etcd's Go client has broken.
+            *_each_with(
+                ("error reading from server", "connection timed out", "connection reset by peer"),
+                "retrying of unary invoker failed",
+            ),
         ),
         ended_by=(*_SERVES, *_PEER_SETTLED), repeats=3, is_indirect=True,
     ),
@@ -517,14 +539,14 @@ SITUATIONS = (
             "no healthy etcd endpoint available", "all etcd nodes are unavailable", "failed to fetch data from etcd",
             "none of the configured etcd works well", "request etcd endpoint", ("update endpoint", "to unhealthy"),
             "failed to create etcd instance", "watchdir err", "got malformed version message",
-            "got malformed key-put message", "gRPC gateway is not enabled in etcd",
+            "got malformed key-put message",
             # Milvus
             "failed to create etcd client", "disconnected from etcd, process will exit", "disconnected from etcd and exited",
             "connection lost detected, shuting down", "failed to connect to etcd", "init with etcd failed",
             # Kubernetes and k3s
             "error getting data from etcd", "etcd client connection not yet established", "error syncing endpoints with etcd",
             "could not retrieve the list of etcd endpoints", "Failed to get member list from etcd cluster",
-            "timeout waiting for etcd cluster to be available",
+            "timeout waiting for etcd cluster to be available", "etcd-%d Unhealthy",
         ),
         ended_by=_RECONNECTED, repeats=1, is_indirect=True, overriding=("lost leader lock",),
     ),
@@ -533,7 +555,10 @@ SITUATIONS = (
         "The API server cannot work without etcd, but this error can have other causes, such as a wrong kubeconfig. The "
         "plan shows whether etcd is at fault.",
         "outage.md#on-kubeadm",
-        ("did you specify the right host or port", "unable to return a response in the time allotted", "leaderelection lost"),
+        (
+            "did you specify the right host or port", "unable to return a response in the time allotted",
+            "leaderelection lost", ("currently unable to handle the request", "Error from server"),
+        ),
         repeats=1, is_indirect=True,
     ),
     Situation(

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from requorum.common import bundle
 from requorum.offline.logs.scan import Finding
-from requorum.offline.logs.situations import PLAN, Situation
+from requorum.offline.logs.situations import HARMLESS, PLAN, Situation
 
 NOTHING = "Requorum recognizes no current fault in this text. That does not show that etcd is healthy."
 _INVENTORY = """\
@@ -31,10 +31,13 @@ def page_of(situation: Situation) -> str:
 def describe_findings(findings: Sequence[Finding]) -> str:
     """Return the likeliest situation with its advice, and then the others in short."""
     current = [finding for finding in findings if not finding.has_ended]
-    past = [finding for finding in findings if finding.has_ended]
+    harmless = [finding for finding in findings if finding.has_ended and finding.situation.repeats == HARMLESS]
+    past = [finding for finding in findings if finding.has_ended and finding not in harmless]
     blocks = _describe_current(current)
     if past:
         blocks.append("\n  ".join(["Past or only occasional, if this is the log of one member:", *map(_name, past)]))
+    for finding in harmless:
+        blocks.append(f"Also seen: {_describe(finding)}\n{textwrap.fill(finding.situation.advice, 80)}")
     return "\n\n".join(blocks)
 
 

@@ -59,6 +59,13 @@ client-failed [lua] config_etcd.lua:65: no healthy etcd endpoint available, next
 slow {"msg":"apply request took too long","request":"key:\"/pods/oom-killer\" range_end:\"/pods/out-of-memory\" "}
 timeouts Probe failed: Get "http://127.0.0.1:2381/health?exclude=NOSPACE": context deadline exceeded
 crash {"level":"panic","msg":"a message that no situation has"}
+api-missing ERROR: Failed to get list of machines from http://192.0.2.1:2379/v2: 404 page not found
+api-server-down Error from server: the server is currently unable to handle the request (get nodes)
+client-failed etcd-2   Unhealthy   HTTP 503
+member-emptied {"level":"warn","msg":"member has been registered with discovery service","name":"a"}
+not-listening {"msg":"retrying of unary invoker failed","error":"error reading from server: EOF"}
+scheme-mismatch {"msg":"retrying of unary invoker failed","error":"error reading server preface: connection reset by peer"}
+timeouts [WARN] ["Slow etcd operation load"] ["time spent"=9s]
 peer-unreachable W | rafthttp: health check for peer b5f5 could not connect: dial tcp 192.0.2.1:2380: connection refused
 """
 HEALTHY_START = b"""\
@@ -159,11 +166,25 @@ def test_a_peer_that_has_restarted_is_no_failed_join() -> None:
         b"peer 37 became inactive\nstopped peer 37\nremoved peer 37\nrejected the stream since it was removed",
         b"ERROR: Error communicating with DCS\nINFO: no action. I am (a), the leader with the lock",
         HEALTHY_START + b"apply request took too long\n" * 3,
+        b"rejected connection: EOF\n" * 2,
+        b"rejected connection: EOF\n/health OK",
+        b"Error from server: the server is currently unable to handle the request (get pods.metrics.k8s.io)",
+        b"http://192.0.2.1/favicon.ico: 404 page not found",
     ],
 )
 def test_no_fault_is_current(log: bytes) -> None:
     assert current_names(log) == []
     assert current_names(*log.splitlines(keepends=True)) == []
+
+
+def test_port_probes_are_explained_but_are_no_fault_of_a_log(pipe: Pipe, capsys: pytest.CaptureFixture[str]) -> None:
+    probe = b"rejected connection: EOF\n"
+    assert current_names(b"\n", probe, b"\n") == ["connection-closed"]
+    pipe(probe * 50)
+    assert cli.main(["explain"]) == 1
+    text = capsys.readouterr().out
+    assert "This is harmless if" in text
+    assert "Past" not in text
 
 
 def test_an_alarm_outlasts_a_restart_and_another_alarm() -> None:
