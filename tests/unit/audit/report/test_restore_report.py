@@ -101,7 +101,9 @@ def test_each_member_shows_the_steps_that_ran_on_all_hosts(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(("state", "value"), [("stopped", "at least 29 s"), ("serving", "at least 19 s")])
-def test_a_healthy_cluster_has_quorum_until_a_majority_is_fenced(tmp_path: Path, state: MemberState, value: str) -> None:
+def test_a_healthy_cluster_has_quorum_until_a_majority_is_fenced(
+    tmp_path: Path, state: MemberState, value: str
+) -> None:
     assert facts(restored(tmp_path, (state,) * 3))["Time without quorum"].value == value
 
 
