@@ -231,6 +231,9 @@ def _states_of_step(step: StepReport, last: str) -> Iterator[StateChange]:
         yield StateChange(changes[0].began, step.host, meaning.during)
     if step.outcome == "passed":
         acted = action.ended if action and action.ended else step.ended
+        if meaning.after == "fenced":  # The step ends with the slowest host, which may be long after the quorum.
+            ends = [change.ended for change in changes if change.host == step.host and change.ended]
+            acted = max(ends, default=acted)
         if not meaning.unverified:
             yield StateChange(acted, step.host, meaning.after)
         else:

@@ -309,3 +309,9 @@ def test_an_aborted_restore_has_no_quorum_from_the_second_stop_to_the_second_sta
     parts = (recoveries.survey(("fenced",) * 3, "unfinished"), *starts, ending("aborted", ""))
     report = recoveries.write_run(tmp_path, recoveries.SECOND, *parts, mode="abort")
     assert summarize(report)["seconds_without_writes"] == 3 * 3600 - 10 + 5
+
+
+def test_a_host_is_fenced_with_its_own_last_change(tmp_path: Path) -> None:
+    *changes, (_, phase_end), step_end = recoveries.step("test_fence")
+    parts = (recoveries.survey(("serving",), "restore"), changes, [(10, phase_end), step_end])
+    assert summarize(recoveries.write_run(tmp_path, recoveries.FIRST, *parts))["seconds_without_writes"] == 10
