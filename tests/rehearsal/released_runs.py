@@ -113,4 +113,15 @@ def assert_fully_readable(folder: Path, release: Release, status: Status) -> Non
             summaries.append(summary | {"allure results": sum(": account[" not in name for name in names)})
             assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
     then, now = summaries
+    _correct_account(then)
     assert {key: now[key] for key in then} == then, (then, now)
+
+
+def _correct_account(summary: dict) -> None:
+    """Correct two wrong headlines of the releases up to 0.7.0: those of a renewal, and of a restore's loss."""
+    fault = summary.get("account", {}).get("what_broke")
+    if fault and fault["headline"] == "A recovery was unfinished" and fault["detail"].startswith("Repair: Renew"):
+        fault["headline"] = "No member had failed"
+    loss = summary.get("account", {}).get("data_loss")
+    if loss and loss["headline"] == "Unknown" and loss["detail"].startswith("Every write since the snapshot"):
+        loss["headline"] = "Writes since the snapshot"
