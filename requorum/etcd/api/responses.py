@@ -106,9 +106,9 @@ def denial_in(errors: str) -> str:
 def parse_hash(output: str) -> Hash:
     """Parse the output of `etcdctl endpoint hashkv -w json`. Raises ValueError if it is malformed."""
     try:
-        found = json.loads(output)[0]["HashKV"]
+        fields = json.loads(output)[0]["HashKV"]
         return Hash(
-            int(found["header"]["cluster_id"]), int(found["hash"]), max(0, int(found.get("compact_revision", 0)))
+            int(fields["header"]["cluster_id"]), int(fields["hash"]), max(0, int(fields.get("compact_revision", 0)))
         )
     except (ValueError, KeyError, TypeError, IndexError) as error:
         raise ValueError(f"expected a hash in JSON, found {output[:200]!r} ({error})") from None

@@ -222,7 +222,7 @@ def _find_writes_in_wal(fork: Fork | None, kept: Kept) -> Writes:
     if fork is None:
         return Writes()
     if kept.has_every_commit:
-        return fork.committed  # The other entries never reached a majority, so no client was told that they succeeded.
+        return fork.committed  # The other entries never reached a majority, so they were never acknowledged.
     candidate = kept.candidate
     if candidate is None:
         return fork.written  # This quorum has an emptied voter, so it may lack even acknowledged writes.

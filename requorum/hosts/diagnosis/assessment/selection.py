@@ -534,7 +534,7 @@ def _unnamed_strangers(inventory: Inventory, kept: History, selection: Selection
     strangers = []
     for history, lacks in selection.others:
         if not lacks.is_loss:
-            continue  # Discarding it loses nothing, whoever it belongs to.
+            continue  # Discarding it loses nothing, even if it is another cluster's.
         if history.best.cluster_id == kept.best.cluster_id or _known_urls(history) & related_urls:
             continue  # It has split from the kept cluster.
         # A common key or `--accept-loss` is enough for a stopped cluster. A running one may serve another application.

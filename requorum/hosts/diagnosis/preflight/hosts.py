@@ -119,7 +119,7 @@ def foreign_ports(facts: HostFacts) -> frozenset[int]:
     if not taken <= foreign:
         return frozenset()  # A listener that is not identified may be an etcd that the fence has missed.
     if facts.advisor.is_run_by_kubelet:
-        return frozenset()  # The stop of a pod waits for the port to close, whoever has it.
+        return frozenset()  # The stop of a pod waits for the port to close, whichever process listens.
     return frozenset(taken)
 
 

@@ -107,7 +107,7 @@ run_with_unit_identity() {
     chroot --userspec="$uid:$gid" --groups="$groups" / "$@"
 }
 
-# Succeed if etcd's user can read and write all of the member's data, whoever owns it.
+# Succeed if etcd's user can read and write all of the member's data, regardless of its owner.
 is_data_usable() {
     local unusable
     unusable=$(run_with_unit_identity find -L "$data/member" "$wal" ! -name requorum.tmp \

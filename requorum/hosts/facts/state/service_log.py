@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from requorum.common.shell import call, shell_script
 from requorum.hosts.facts.machine.logged_causes import LoggedCause, find_logged_causes
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import LOG
@@ -20,17 +21,11 @@ true
 """
 
 _LAST_LINES = "--- last lines ---"
-ERRORS_COMMAND = f"""#: the last errors in etcd's service log
-{LOG}echo "$(date +%s.%N) $(cut -d ' ' -f 1 /proc/uptime)"
-recent_log=$(timed_log 400 2>/dev/null | grep -avE 'took too long|request stats|trace\\[')
-printf '%s\\n' "$recent_log" |
-  grep -aiE '"level":"(warn|error|fatal|panic)"| [WEC] \\| |error|fail|cannot|could not|mismatch|file descriptor' |
-  grep -avE '"level":"(info|debug)"|rejected connection.*EOF' |
-  grep -avE 'simple token is not|grpc server on single port|insecure client requests|unrecognized environment' |
-  tail -n 100 | cut -c 1-1500
-echo '{_LAST_LINES}'
-printf '%s\\n' "$recent_log" | tail -n 60 | cut -c 1-800
-"""
+ERRORS_COMMAND = (
+    f"#: the last errors in etcd's service log\n{LOG}"
+    + shell_script("hosts/facts/state/last_errors.sh")
+    + call("print_last_errors", _LAST_LINES)
+)
 """Prints the time and the uptime, the errors, and then the last lines of any level.
 
 Slow requests are left out, because their lines contain keys. The errors also omit the connections that a probe has

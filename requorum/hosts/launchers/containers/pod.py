@@ -42,17 +42,17 @@ def parse(output: str) -> Pod:
     values = dict(line.partition("=")[::2] for line in output.splitlines())
     kept = manifest.parse(_decode(values["Kept"], SAVED_MANIFEST), SAVED_MANIFEST) if "Kept" in values else None
     path = values.get("Manifest", "")
-    found = manifest.parse(_decode(values.get("Text", ""), path), path)
-    return Pod(found, kept, values.get("Probing", ""))
+    current = manifest.parse(_decode(values.get("Text", ""), path), path)
+    return Pod(current, kept, values.get("Probing", ""))
 
 
 def strays(output: str) -> tuple[str, ...]:
     """Return the other files in the manifest directory that define an etcd pod. Raises ValueError for invalid output."""
     lines = (line.partition("=") for line in output.splitlines())
-    found = (value.partition(" ") for key, _, value in lines if key == "Perhaps")
+    candidates = (value.partition(" ") for key, _, value in lines if key == "Perhaps")
     return tuple(
         path
-        for encoded, _, path in found
+        for encoded, _, path in candidates
         if manifest.is_of_etcd(base64.b64decode(encoded).decode(errors="replace"), path)
     )
 

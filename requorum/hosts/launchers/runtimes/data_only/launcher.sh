@@ -143,7 +143,7 @@ help_process_exit() {
     fi
 }
 
-# Succeed if a process is known to have been told to exit.
+# Succeed if a process is known to have been asked to exit.
 is_exiting() {
     local process=$1
     # An etcd that has other data is never signalled.

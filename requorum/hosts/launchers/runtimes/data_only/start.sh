@@ -99,6 +99,6 @@ await_launched_member() {
         sleep 0.1
     done
     lower_barrier
-    # The etcd that is now running may have created its data anew.
+    # The etcd that is now running may have created new data.
     require_data_kept
 }
