@@ -238,10 +238,11 @@ def _rehearse(arguments: argparse.Namespace) -> int:
         if arguments.keep:
             raise LabError("--keep applies only to --random")
         return rehearse.rehearse(wanted, _print)
-    if wanted != Spec(name=wanted.name):
-        raise LabError("--random draws the lab from the seed, so it takes only --name and --keep")
+    if wanted != Spec(name=wanted.name, past=wanted.past):
+        raise LabError("--random draws the lab from the seed, so it takes only --name, --past and --keep")
     seeds = parse_seeds(arguments.random)
-    return rehearse_seeds(seeds, wanted.name, rehearse.PROJECT / "reports/random", _print, keep=arguments.keep)
+    reports = rehearse.PROJECT / "reports/random"
+    return rehearse_seeds(seeds, wanted.name, reports, _print, keep=arguments.keep, past=wanted.past)
 
 
 def _example(arguments: argparse.Namespace) -> None:

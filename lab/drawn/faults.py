@@ -25,8 +25,8 @@ _DAMAGE = {
     "zero-db": ": > member/snap/db",
     "short-db": "truncate -s 12288 member/snap/db",
     "no-meta": "dd if=/dev/zero of=member/snap/db bs=4096 count=2 conv=notrunc",
-    "wal-crc": "at=$(grep -abo /late-1 member/wal/*.wal) && "
-    "printf X | dd of=$(echo member/wal/*.wal) bs=1 seek=${at%%:*} conv=notrunc",
+    "wal-crc": "IFS=: read -r file at _ < <(grep -Habo /late-1 member/wal/*.wal) && "
+    "printf X | dd of=$file bs=1 seek=$at conv=notrunc",
     "root-owned": "chown -R root: member",
 }
 """Commands that run in the data directory of a stopped member."""
@@ -83,10 +83,10 @@ class _Builder:
         members.mature()
         in_parallel(self._start_cluster, self.lab.hosts)
         members.wait_for_leader(self.lab.hosts)
-        if situation.has_auth:
+        if situation.has_auth and not situation.spec.past:
             for command in (f"user add root:{PASSWORD}", "role add root", "user grant-role root root", "auth enable"):
                 members.ask(self.keeper, command)
-            members.login = f"--user root:{PASSWORD}"
+            members.log_in()
         acknowledged = self._serve()
         member_ids = members.list_ids(self.keeper) if situation.outside_cause else {}
 

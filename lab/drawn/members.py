@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from lab import layout_files, layouts, machine, state, wait
-from lab.client import Client
+from lab.client import ROOT, Client
 from lab.cluster import Lab
 from lab.drawn.outside import AGENT
 from lab.drawn.situation import Situation
@@ -28,14 +28,14 @@ from lab.spec import Host
 PREFIX = "/app/"
 OLD_KEYS = {f"{PREFIX}old-{number:02}": f"amount={number:02}" for number in range(50)}
 """The keys whose WAL records are purged."""
-PASSWORD = "lab-only"
+PASSWORD = ROOT.password
 BY_HAND = "lab-by-hand"
 RECIPE = 1
 """Increment this when a change to this module changes the matured data."""
 
 
 class Members:
-    """The etcd members of a lab, which are stopped and empty at first."""
+    """The etcd members of a lab, which are stopped and empty at first. Those with a past are serving."""
 
     def __init__(self, lab: Lab, situation: Situation) -> None:
         self.lab, self.situation = lab, situation
@@ -43,8 +43,14 @@ class Members:
         self.data = lab.record.spec.data_dir
         self.token = "etcd-cluster-1" if situation.spec.layout == layouts.DEFAULT else "lab-cluster"
         self.login = ""
+        if situation.spec.past:
+            self.log_in()
         self._by_hand: set[Host] = set()
         self._settings: dict[Host, Settings] = {host: {} for host in lab.hosts}
+
+    def log_in(self) -> None:
+        """Send every later request as root."""
+        self.login = f"--user root:{PASSWORD}"
 
     def having(self, *faults: str) -> list[Host]:
         """Return the hosts that have one of these faults."""
@@ -185,8 +191,14 @@ class Members:
         return ",".join("=".join(self._former(host)) for host in hosts)
 
     def mature(self) -> None:
-        """Give the stopped members OLD_KEYS, Raft snapshots and a purged WAL. The data is kept for later labs."""
+        """Leave the members stopped, with OLD_KEYS, Raft snapshots and a purged WAL. The data is kept for later labs."""
         hosts = self.lab.hosts
+        if self.situation.spec.past:  # It lacks only the keys.
+            with contextlib.closing(self.lab.client(hosts[0], 20)) as client:
+                _write_old_keys(client)
+            self.wait_stored(hosts, max(OLD_KEYS))
+            in_parallel(self.stop, hosts)
+            return
         shape = repr((RECIPE, self.lab.record.root, self.token, len(self.voters), self._former_cluster(hosts)))
         # The shape contains the lab's addresses, so no other running lab uses this directory.
         kept = state.base() / "matured" / hashlib.sha256(shape.encode()).hexdigest()[:16]
@@ -212,8 +224,7 @@ class Members:
             self.start_by_hand(learner, eager)
             self.wait_for_leader([learner])
         with contextlib.closing(Client(first.address, None, 20)) as client:
-            for key, value in OLD_KEYS.items():
-                client.put(key.encode(), value.encode())
+            _write_old_keys(client)
             # A put with an unknown lease fills the WAL, but not the database.
             fill = f"head -c 2050000 /dev/zero | {self.etcdctl(first)} put --lease 1 /filler || true"
             lab.run(first, f"until compgen -G '{self.data}/member/wal/*1-*.wal'; do {fill}; done", timeout=180)
@@ -229,3 +240,8 @@ class Members:
             self.stop(host)
 
         in_parallel(purge, lab.hosts)
+
+
+def _write_old_keys(client: Client) -> None:
+    for key, value in OLD_KEYS.items():
+        client.put(key.encode(), value.encode())

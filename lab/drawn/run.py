@@ -23,9 +23,12 @@ from lab.drawn.terminal import Say, Terminal
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.spec import Host, Spec
+from lab.witness import OnHosts, Witness
 
 
-def rehearse_seeds(seeds: Sequence[int], name: str, reports: Path, say: Say, *, keep: bool = False) -> int:
+def rehearse_seeds(
+    seeds: Sequence[int], name: str, reports: Path, say: Say, *, keep: bool = False, past: bool = False
+) -> int:
     """Rehearse each seed, and return 1 if any failed.
 
     Args:
@@ -34,8 +37,9 @@ def rehearse_seeds(seeds: Sequence[int], name: str, reports: Path, say: Say, *, 
         reports: gets a directory for each seed, which replaces that of an earlier run.
         say: receives the output.
         keep: stop at the first seed that fails, and leave its lab up.
+        past: draw only the faults, and cause them on the cluster with a past.
     """
-    situations = {seed: draw(seed) for seed in seeds}
+    situations = {seed: draw(seed, past=past) for seed in seeds}
     outcomes: dict[int, Outcome] = {}
     with rehearse.reserved(Spec(name=name, members=max(one.spec.members for one in situations.values()))) as cleanup:
         for seed in sorted(seeds, key=lambda seed: repr(situations[seed].spec)):
@@ -63,7 +67,11 @@ def _rehearse(situation: Situation, name: str, directory: Path, say: Say) -> Out
         lab = _boot(replace(situation.spec, name=name))
         booted = time.monotonic()
         members = Members(lab, situation)
-        _write_inventory(lab, situation)
+        witness = None
+        if situation.spec.past:
+            witness = Witness(OnHosts(lab))
+        else:
+            _write_inventory(lab, situation)
         with tempfile.TemporaryDirectory(dir=lab.record.directory) as scratch:
             written = faults.build(members, Path(scratch))
     except LabError as error:
@@ -71,7 +79,7 @@ def _rehearse(situation: Situation, name: str, directory: Path, say: Say) -> Out
         outcome = Outcome.NOT_BUILT
     else:
         say(f"  The hosts took {booted - started:.0f} s, and the data and faults {time.monotonic() - booted:.0f} s.")
-        outcome = _operate(members, written, Terminal(lab, directory, say))
+        outcome = _operate(members, written, Terminal(lab, directory, say), witness)
     if outcome.is_failure:
         with contextlib.suppress(LabError):  # there may be no lab
             _save_logs(Members(Lab.attach(name), situation), directory)
@@ -81,14 +89,17 @@ def _rehearse(situation: Situation, name: str, directory: Path, say: Say) -> Out
 
 
 def _boot(spec: Spec) -> Lab:
-    """Return a lab with fresh hosts, on which etcd has never run."""
+    """Return a lab with fresh hosts, on which etcd has never run. With a past, return it as it was built."""
     with contextlib.suppress(LabError):  # there is no lab to reuse
         lab = Lab.attach(spec.name)
         if lab.record.spec == spec and lab.inventory_path.exists():
-            lab.reinstall_idle()
+            if spec.past:
+                lab.restore(state.WHOLE)
+            else:
+                lab.reinstall_idle()
             return lab
     rehearse.take_down(spec.name)
-    return Lab.up(spec, idle=True)
+    return Lab.up(spec, idle=not spec.past)
 
 
 def _write_inventory(lab: Lab, situation: Situation) -> None:
@@ -101,7 +112,7 @@ def _write_inventory(lab: Lab, situation: Situation) -> None:
     state.write_atomically(lab.inventory_path, text)
 
 
-def _operate(members: Members, written: Written, terminal: Terminal) -> Outcome:
+def _operate(members: Members, written: Written, terminal: Terminal, witness: Witness | None) -> Outcome:
     cause = members.situation.outside_cause
     end_outage = _end_outside_cause if cause else _end_other_faults
     wrong = []
@@ -115,6 +126,8 @@ def _operate(members: Members, written: Written, terminal: Terminal) -> Outcome:
     if cause == "proxy":
         wrong += judge.find_password(terminal.directory, PROXY_PASSWORD)
     last = terminal.recoveries[-1]
+    if witness and last.code == 0:
+        wrong += witness.look_again()
     if last.code:
         wrong += last.output.strip().split("\n\n")[-1].splitlines()[:8]
     for line in dict.fromkeys(wrong):
@@ -196,7 +209,9 @@ def _examine(members: Members, required: judge.Keys) -> list[str]:
     wrong = judge.find_faults(served, required | after, members.having("off"), voters)
     if alarms := members.ask(voters[0], "alarm list", within=10).strip():
         wrong.append(f"an alarm is still raised: {alarms}")
-    if members.situation.has_auth and members.lab.etcdctl(voters[0], "get x", check=False).returncode == 0:
+    # Only an etcd without authentication accepts a wrong password.
+    wrong_login = "--user root:wrong get x"
+    if members.situation.has_auth and members.lab.etcdctl(voters[0], wrong_login, check=False).returncode == 0:
         wrong.append("authentication is no longer enabled")
     return wrong
 

@@ -153,6 +153,7 @@ class Situation:
         spec = self.spec
         traits = [f"{spec.members} member{'s' * (spec.members > 1)}", spec.release, f"layout {spec.layout}"]
         traits += ["no TLS" if spec.layout == "debian" else "TLS"]
+        traits += ["a past"] * spec.past
         traits += ["authentication"] * self.has_auth + ["NOSPACE alarm"] * self.is_full
         lines = [", ".join(traits)]
         for index, fault in enumerate(self.faults):
@@ -160,6 +161,9 @@ class Situation:
             notes += [f"has a new {self.setting}"] * (index in self.changed)
             lines.append(f"  etcd-{index}  {fault:<14}  {'; '.join(notes)}")
         return "\n".join(lines)
+
+
+_WITH_PAST = Situation(Spec(past=True), ("ok",) * 3, has_auth=True)
 
 
 def parse_seeds(text: str) -> list[int]:
@@ -174,17 +178,22 @@ def parse_seeds(text: str) -> list[int]:
     return list(dict.fromkeys(seeds))
 
 
-def draw(seed: int) -> Situation:
+def draw(seed: int, *, past: bool = False) -> Situation:
     """Return the situation of a seed. The main faults take turns, so any 60 consecutive seeds have them all.
 
-    Each kind of damage also has a lagging member beside it, at every second turn.
+    Each kind of damage also has a lagging member beside it, at every second turn. With `past`, the cluster is always
+    the lab's usual one with a past, and damage takes the turn of a fault that cannot be built on it.
     """
     source = random.Random(seed)
     turns = [(kind, main) for kind, table in _MAIN_FAULTS.items() for main in Counter(table).elements()]
     kind, main = turns[seed * 37 % len(turns)]  # the stride gives neighbouring seeds different kinds
     lap, turn = divmod(seed, len(turns))
+    # A former setting has to be there from the first start, and no CORRUPT alarm can be raised under authentication.
+    if past and (kind == "settings" or main in ("CORRUPT", "both")):
+        kind = "damage"
+        main = _pick(source, _DAMAGE)
     while True:
-        cluster = _draw_cluster(source)
+        cluster = _WITH_PAST if past else _draw_cluster(source)
         if turn in _OUTSIDE_TURNS:
             situation = _draw_outside(source, cluster, _OUTSIDE_TURNS[turn], lap + list(_OUTSIDE_TURNS).index(turn))
         elif kind == "damage" and (lap + turn) % 2:

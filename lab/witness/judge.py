@@ -104,6 +104,7 @@ class Witness:
         self._ever_held: set[bytes] = set()
         self._runs: list[Seen] = []
         self._first_served_at = time.monotonic()
+        self._first_other_etcd = scene.describe_other_etcd()
         self.start_again()
 
     def start_again(self) -> None:
@@ -130,6 +131,12 @@ class Witness:
         with self._load.writing(self.scene) as acknowledged:
             pass
         self._own += acknowledged
+
+    def look_again(self) -> list[str]:
+        """Return what has become of the past and of the other etcd after runs that the witness has not watched."""
+        looks = self._wait_for([], at_least=1)
+        faults = self._describe_losses(looks) if looks else ["no member serves the witness"]
+        return faults + list(_judge_other_etcd(self._first_other_etcd, self.scene.describe_other_etcd()))
 
     @contextmanager
     def watching(self, arguments: Sequence[str]) -> Iterator[Run]:
@@ -201,10 +208,12 @@ class Witness:
             self._has_consent = False
         if after:
             self._note_values(after.values())
+        return self._describe_losses({member: look for member, look in after.items() if member not in blameless})
 
+    def _describe_losses(self, looks: dict[str, Look]) -> list[str]:
         faults = []
-        for member in sorted(after.keys() - blameless):
-            losses = self._find_losses(after[member])
+        for member in sorted(looks):
+            losses = self._find_losses(looks[member])
             if losses:
                 faults.append(f"{member} has lost data in {len(losses)} places, such as {'; '.join(losses[:3])}")
         return faults

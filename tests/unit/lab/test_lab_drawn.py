@@ -61,6 +61,13 @@ def test_every_situation_is_valid_and_keeps_the_keys() -> None:
     assert sizes[3] > 500
 
 
+def test_with_a_past_only_the_faults_are_drawn() -> None:
+    drawn = [draw(seed, past=True) for seed in range(300)]
+    assert {situation.spec for situation in drawn} == {Spec(past=True)}
+    assert not any(situation.setting or situation.has_learner for situation in drawn)
+    assert {fault for situation in drawn for fault in situation.faults} == set(FAULTS) - {"corrupt"}
+
+
 def test_seeds_are_numbers_and_ranges() -> None:
     assert parse_seeds("7,0,5-8") == [7, 0, 5, 6, 8]
 
