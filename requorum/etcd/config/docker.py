@@ -14,6 +14,7 @@ from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
 from requorum.etcd.config.env_file import unquoted
 from requorum.etcd.config.model import Port, Volume, parse_hosts
+from requorum.etcd.config.shell import CALLERS_ENVIRONMENT
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 
 STORAGE_CONF = "/etc/containers/storage.conf"
@@ -67,8 +68,12 @@ def command_in_container(command: Command, files: Files) -> Command | None:
     options, rest = _split_options(_after_run(command.words))
     if not rest:
         return None
-    env_files = {command.resolve(plain(word)): word for word in options.get("--env-file", ())}
+    computed_files = [word for word in options.get("--env-file", ()) if UNKNOWN in plain(word)]
+    env_files = {
+        command.resolve(plain(word)): word for word in options.get("--env-file", ()) if word not in computed_files
+    }
     inherits = "--env-host" in options and plain(options["--env-host"][-1]) != "false"
+    inherits |= CALLERS_ENVIRONMENT in map(plain, computed_files)
     environment = dict(command.environment) if inherits else {}
     for path, word in env_files.items():
         found = files.load_environment(path, word, Dialect.DOCKER, optional=False)
@@ -114,6 +119,8 @@ def command_in_container(command: Command, files: Files) -> Command | None:
     inner = (*_entrypoint(options.get("--entrypoint", [()])[-1]), *rest[1:])
     if not inner or plain(inner[0]).startswith("-"):
         inner = (given(""), *inner)
+    # A computed file may have any setting, as a computed argument may. The image and the mounts are still known.
+    inner = (*inner[:1], *computed_files, *inner[1:])
     return Command(inner, environment, last.get("--workdir", UNKNOWN), container)
 
 

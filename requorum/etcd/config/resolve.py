@@ -20,7 +20,7 @@ _MEMBER_SETTINGS = ("data-dir", "config-file", "initial-cluster", *URL_SETTINGS)
 """Only a member has these. A client's container has variables such as `ETCD_ENDPOINTS`."""
 _LAUNCHERS = (
     "env", "nice", "ionice", "chrt", "taskset", "numactl", "nohup", "setsid", "setpriv", "prlimit", "gosu", "tini",
-    "dumb-init",
+    "dumb-init", "sdnotify-proxy",
 )  # fmt: skip
 """Programs that run the rest of their arguments as a command."""
 _NOT_A_MEMBER = ("gateway", "grpc-proxy", "--version", "-version", "--help", "-help", "-h")
@@ -140,6 +140,8 @@ def commands_run_by(command: Command, files: Files) -> list[Command] | None:
         return [in_container]
     if in_image := bitnami.command_run_by(command):
         return [in_image]
+    if command.program in _LAUNCHERS:
+        return _launched(command, files)
     if script := _script_path(command, files):
         text = files.load(script, words[0]) or ""
         files.interpreters[script] = interpreter = text[2:].partition("\n")[0].strip()
@@ -153,7 +155,7 @@ def commands_run_by(command: Command, files: Files) -> list[Command] | None:
         path = host_path(path, command.container.volumes) if command.container else path
         text = (files.load(path, words[at], optional=True) or "") if at and path and UNKNOWN not in path else ""
         return shell.commands_of(traced.read(path, text), words[at + 1 :], command, files)
-    return _launched(command, files) if command.program in _LAUNCHERS else None
+    return None
 
 
 def _is_operand(texts: list[str], at: int) -> bool:

@@ -16,6 +16,8 @@ from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import UNKNOWN, Char, Traced, given, plain, substitute
 
 SHELLS = ("sh", "bash", "dash", "ash", "ksh")
+CALLERS_ENVIRONMENT = f"{UNKNOWN}environment"
+"""Stands for the path of `<(env; ...)`, a file that begins with the script's exported variables."""
 
 _SUBSTITUTION = r"\$\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|`[^`]*`"
 _BRACES = r"\$\{(?:[^{}]|\{[^{}]*\})*\}"
@@ -31,6 +33,7 @@ TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 EXPANSION = re.compile(rf"{_SUBSTITUTION}|{_BRACES}|\$(?:[A-Za-z_]\w*|[\d@*#?$!])")
+_PROCESS_SUBSTITUTION = re.compile(r"<\((?P<environment>\s*env(?=\s*[;)]))?(?:[^()]|\([^()]*\))*\)")
 _PARAMETER = re.compile(r"\$\{?(\w+|[@*])(?:(:?[-=?+])(.*))?(?(2)\}|\}?)", re.DOTALL)
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=")
 _HOSTNAME = re.compile(r"(?:\$\(|`)\s*(?:(?:/usr)?/bin/)?(?:hostname( -s| --short)?|uname -n)\s*[)`]")
@@ -53,6 +56,11 @@ def _statements(script: Traced, files: Files) -> Iterator[tuple[str, list[Traced
     script = tuple(one for one in script if one.char)
     text, at, operator, words, is_target = plain(script), 0, "", list[Traced](), False
     while at < len(text):
+        if not is_target and (pipe := _PROCESS_SUBSTITUTION.match(text, at)):
+            path = CALLERS_ENVIRONMENT if pipe["environment"] else UNKNOWN
+            words.append(substitute(script[at : pipe.end()], given(path)))
+            at = pipe.end()
+            continue
         token = TOKEN.match(text, at)
         if token is None:
             raise ConfigError(f"{files.where(script[at:][:1])}: expected a closing quote.")

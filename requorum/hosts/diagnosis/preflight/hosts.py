@@ -412,11 +412,9 @@ def check_binaries(facts: HostFacts) -> list[Problem]:
     advice = facts.advisor.program_advice(facts)
     problems = []
     if not machine.etcdctl_version:
-        problems.append(
-            Problem("etcdctl-missing", name, "etcdctl is not installed, or does not run.", advice.etcdctl_remedy)
-        )
+        problems.append(Problem("etcdctl-missing", name, f"etcdctl {advice.absence}.", advice.etcdctl_remedy))
     if not machine.etcd_version:
-        problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", advice.etcd_remedy))
+        problems.append(Problem("etcd-missing", name, f"etcd {advice.absence}.", advice.etcd_remedy))
     elif not capabilities(machine.etcd_version).supported:
         summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} and later 3.x versions."
         # Installing etcdctl would not help, so that problem is left out.

@@ -13,7 +13,7 @@ from requorum.etcd.config.model import EtcdConfig, Launch
 from requorum.etcd.config.values import is_true
 from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.launchers.containers.docker import project_of
-from requorum.hosts.launchers.facts.observed import START_OUTPUT, ObservedSource
+from requorum.hosts.launchers.facts.observed import START_OUTPUT, ObservedSource, launcher_of
 from requorum.hosts.launchers.facts.runtime import IMAGE_UNITS, TOOLS
 
 TLS_FILES = (
@@ -40,7 +40,9 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
         neighbours: The units whose etcd processes are not the member's.
     """
     found = {"etcd_unit": unit, "etcd_neighbours": " ".join(neighbours)}
-    found |= _programs(conf.launch if conf else None, bin_dir)
+    launcher = launcher_of(conf)
+    runs_in_container = bool(bin_dir and launcher and launcher.engine)
+    found |= _programs(conf.launch if conf else None, bin_dir, runs_in_container=runs_in_container)
     if (found["etcd_image"] or unit in IMAGE_UNITS) and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl
         found["etcdctl_path"] = f"{TOOLS}/etcdctl"
     if conf is not None:
@@ -88,9 +90,11 @@ def _launcher(source: ObservedSource, data_dir: str) -> dict[str, str]:
     }
 
 
-def _programs(launch: Launch | None, bin_dir: str) -> dict[str, str]:
+def _programs(launch: Launch | None, bin_dir: str, *, runs_in_container: bool) -> dict[str, str]:
     """Return what the unit starts, and where etcdctl and etcdutl are likely to be. `tool` checks that they are."""
     executable = launch.executable if launch and not launch.image else ""
+    if runs_in_container:  # The path is then the image's, and only `bin_dir` can have the same program.
+        executable = posixpath.basename(executable)
     path = posixpath.join(bin_dir, executable) if executable else ""
     directory = bin_dir or posixpath.dirname(path)
     return {

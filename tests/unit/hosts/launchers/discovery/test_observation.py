@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import replace
 
 import pytest
 
@@ -12,6 +13,7 @@ from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import Port
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.discovery.observation_sources import Sources
+from requorum.hosts.launchers.facts import preamble
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.observed import parse_record
 from requorum.remote.recording import recorded_output
@@ -222,3 +224,23 @@ def test_logged_variables_count_where_the_definition_sets_nothing(etcd, script, 
     os.utime(path, (0, 0))
     assert values() == ["true", "/wal", "m1"]
     assert advised_fix(f"{etcd} {flags()}", log=log) == "ETCD_WAL_DIR=/wal"
+
+
+def test_a_container_that_is_gone_is_known_from_its_wrapper(script):
+    """Flatcar's wrapper passes its variables through a pipe, and starts Docker behind another program."""
+    path = script(
+        "on_host=$ETCD_DATA_DIR\nETCD_DATA_DIR=/var/lib/etcd\n"
+        "/usr/libexec/sdnotify-proxy /run/notify docker run --name member -v $on_host:/var/lib/etcd:rw "
+        '--env-file <(env; echo A=b) --entrypoint /usr/local/bin/etcd ${IMAGE:-$URL:$TAG} "$@"'
+    )
+    line = f"ETCD_DATA_DIR=/srv/kv URL=a/etcd TAG=v3 {path} {flags().replace('--data-dir /srv/lost/m1', '')}"
+    assert "force-new-cluster" in refusal(line).summary, "the pipe may have further settings"
+    source = look(line, given={"wal-dir": "", "force-new-cluster": "", "user": "etcd"})
+    assert (source.launch.image, source.launch.container) == ("a/etcd:v3", "member")
+    assert source.parse({}).data_dir == "/srv/kv"
+
+
+def test_bin_dir_has_the_program_of_a_container_whose_image_is_unknown(etcd):
+    source = look(f"{etcd} {flags()}")
+    source = replace(source, launcher=replace(source.launcher, engine="docker"))
+    assert preamble.variables(source.parse({}), "", "/opt/bin")["etcd_path"] == "/opt/bin/etcd"
