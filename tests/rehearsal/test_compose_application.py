@@ -214,6 +214,15 @@ def test_single_member_of_a_fake_of_bitnamis_image(
 
 
 def test_printed_commands_and_the_guide_recover_three_members_in_one_project(shop: Shop) -> None:
+    """As in Bitnami's image, etcd does not run as root. The data of the first member is only in its container."""
+    shop.lab.run(
+        HOST,
+        "install -d -o 1001 /root/layer/etcd-data && "
+        f"docker create --name base {images.ETCD} && docker cp -a /root/layer/etcd-data base:/ && "
+        "docker commit -c 'USER 1001' base etcd:user && docker rm base && "
+        f"install -d -o 1001 {DIRECTORY}/etcd2 {DIRECTORY}/etcd3",
+        timeout=120,
+    )
     names = ("etcd1", "etcd2", "etcd3")
     cluster = ",".join(f"{name}=http://{name}:2380" for name in names)
     members = {}
@@ -222,7 +231,8 @@ def test_printed_commands_and_the_guide_recover_three_members_in_one_project(sho
             f"etcd --name {name} --data-dir /etcd-data --initial-cluster {cluster} "
             f"--listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://{name}:2380"
         )
-        members[name] = {"image": images.ETCD, "command": command, "volumes": [f"./{name}:/etcd-data"]}
+        members[name] = {"image": "etcd:user", "command": command, "volumes": [f"./{name}:/etcd-data"]}
+    members["etcd1"]["volumes"] = ["./unused:/unused"]
     shop.start(**members)
     shop.shell("docker rm -f etcd2 etcd3; rm -r etcd[23]/member")
 
@@ -237,7 +247,9 @@ def test_printed_commands_and_the_guide_recover_three_members_in_one_project(sho
     shop.run(f"{arguments} --accept-loss")
     shutil.copy(shop.directory / "snapshot.db", project)
 
+    shop.shell("sed -i s,./unused:/unused,./etcd1:/etcd-data, compose.yaml")
     *_, variables, restore = re.findall(r"```sh\n(.*?)```", (PROJECT / GUIDE).read_text(), re.DOTALL)
+    variables = variables.replace("owner=0", "owner=1001")
     for name in names:
         shop.shell(textwrap.dedent(variables.replace("etcd1", name, 4) + restore))
     shop.shell("docker compose up -d")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
@@ -20,7 +20,12 @@ from requorum.hosts.launchers.containers.docker import Container, is_member_comm
 from requorum.hosts.launchers.facts import container_engine
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
-from requorum.hosts.launchers.facts.offline import advise_while_serving, find_data_dir, salvage_command
+from requorum.hosts.launchers.facts.offline import (
+    advise_while_serving,
+    find_data_dir,
+    find_inner_data_dir,
+    salvage_command,
+)
 from requorum.remote.probes.files import Files
 
 GUIDE = "docs/guides/compose.md"
@@ -84,14 +89,12 @@ def check_single_member(host: str, found: Discovered, project: Project) -> Probl
     if len(names) < 2:
         return None
 
-    data_dirs = []
     for name in names:
         if name not in containers:
             volumes = [mount.volume for mount in services[name].rendered.mounts if mount.volume]
             container_engine.ask_volumes("docker", volumes, found.files)
             containers[name] = services[name].container
-        data_dirs.append(find_data_dir(containers[name].created))
-    return _refusal(host, project, names, data_dirs)
+    return _refusal(host, project, {name: containers[name].created for name in names})
 
 
 def _read_services(project: Project, files: Files) -> Iterator[_Service]:
@@ -148,7 +151,7 @@ def _is_elsewhere(service: _Service, own: _Service) -> bool:
     return bool(on_all_addresses & own.published_ports)
 
 
-def _refusal(host: str, project: Project, services: Sequence[str], data_dirs: Sequence[str]) -> Problem:
+def _refusal(host: str, project: Project, services: Mapping[str, Created]) -> Problem:
     summary = (
         f"The Compose project {project.name} runs several members on this host: {', '.join(services)}. "
         "Requorum supports one member per host."
@@ -157,22 +160,26 @@ def _refusal(host: str, project: Project, services: Sequence[str], data_dirs: Se
         "  mkdir -m 700 etcd-copies",  # It fails if there are earlier copies, which must not be mixed with these.
         f"  docker compose {project.options()} stop {shlex.join(services)}",
     ]
-    for service, data_dir in zip(services, data_dirs, strict=True):
+    has_placeholder = False
+    for service, created in services.items():
         copy = shlex.quote(f"etcd-copies/{service}")
-        if data_dir:
+        if data_dir := find_data_dir(created):
             commands.append(f"  cp -aT {shlex.quote(data_dir)} {copy}")
-        else:
-            commands.append(f"  docker compose {project.options()} cp {shlex.quote(service)}:DATA_DIR {copy}")
+            continue
+        inner = find_inner_data_dir(created)
+        has_placeholder |= not inner
+        source = shlex.quote(f"{service}:{inner or 'DATA_DIR'}")
+        commands.append(f"  docker compose {project.options()} cp {source} {copy}")
     remedy = [
         advise_while_serving(),
         "If quorum is lost for good, stop all members and copy their data. "
         "Leave out the copy of a member whose data is gone, and run these lines together, as root on the host:",
         " &&\n".join(commands),
     ]
-    if not all(data_dirs):
-        remedy.append(
-            "DATA_DIR is etcd's data directory in that container. Do not remove the container before the copy."
-        )
+    if has_placeholder:
+        remedy.append("DATA_DIR is etcd's data directory in that container.")
+    if not all(map(find_data_dir, services.values())):
+        remedy.append("Do not remove a container before its data is copied.")
     remedy += [
         "Make a snapshot from the copies, on any machine that has Requorum:",
         f"  {salvage_command('etcd-copies')}",

@@ -13,7 +13,7 @@ from requorum.common import invocation
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
-from requorum.etcd.config.values import parse_flags
+from requorum.etcd.config.values import default_data_dir, parse_flags
 
 GUIDE = "docs/guides/files.md"
 DISTRIBUTIONS_GUIDE = "docs/guides/k3s.md"
@@ -73,11 +73,26 @@ def advise_talos(address: str) -> str:
 
 def find_data_dir(created: Created) -> str:
     """Return the host path of a container's data directory; empty if its command and variables do not show it."""
-    path = created.environment.get("ETCD_DATA_DIR") or bitnami.DATA_DIR
+    return host_path(find_inner_data_dir(created) or bitnami.DATA_DIR, created.mounts)
+
+
+def find_inner_data_dir(created: Created) -> str:
+    """Return the path of the data directory in a container; empty if its command and variables do not show it."""
+    path = created.environment.get("ETCD_DATA_DIR", "")
     if bitnami.ENTRY_SCRIPT in created.words:  # It ignores the variable.
         path = bitnami.DATA_DIR
-    path = posixpath.normpath(posixpath.join(created.directory or "/", find_flag(created, "data-dir") or path))
-    return "" if "$" in path else host_path(path, created.mounts)
+    path = find_flag(created, "data-dir") or path
+    if not path and _has_default_data_dir(created):
+        path = default_data_dir(find_flag(created, "name") or created.environment.get("ETCD_NAME", ""))
+    if not path or "$" in path:
+        return ""
+    return posixpath.normpath(posixpath.join(created.directory or "/", path))
+
+
+def _has_default_data_dir(created: Created) -> bool:
+    """Return whether neither a script nor a configuration file can set the data directory."""
+    is_direct = posixpath.basename("".join(created.words[:1])) == "etcd"
+    return is_direct and not find_flag(created, "config-file") and "ETCD_CONFIG_FILE" not in created.environment
 
 
 def find_flag(created: Created, name: str) -> str:

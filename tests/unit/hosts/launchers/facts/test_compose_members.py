@@ -74,3 +74,19 @@ def test_container_that_has_run_shows_where_its_member_is(status: str, is_refuse
 @pytest.mark.parametrize("layout", ALONE)
 def test_other_service_is_no_member_on_this_host(layout: str) -> None:
     assert check(*ALONE[layout]) is None
+
+
+@pytest.mark.parametrize(
+    ("command", "path"),
+    [
+        (["etcd", "--data-dir=/kv"], "/kv"),
+        (["etcd", "--name=b"], "/b.etcd"),
+        (["etcd", "--config-file=/y"], "DATA_DIR"),
+    ],
+)
+def test_data_in_a_container_is_copied_from_its_path_if_that_is_known(command: list[str], path: str) -> None:
+    other = member("b:2380", volumes=[], command=command)
+    del other["environment"]["ETCD_DATA_DIR"]
+    remedy = check(member("a:2380"), other).remedy
+    assert f" cp b:{path} etcd-copies/b" in remedy
+    assert ("DATA_DIR" in remedy) == (path == "DATA_DIR")
