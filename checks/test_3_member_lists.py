@@ -13,6 +13,7 @@ from requorum.api import (
     check_no_extra_initial_members,
     check_no_missing_initial_members,
     host_addresses,
+    loopback_note,
     note_each,
     postcondition,
     require,
@@ -56,4 +57,4 @@ def test_initial_cluster(host: Host, cluster: Cluster, masters: Masters) -> None
         members = cluster.survivor.read_facts("members").members
         require(check_no_extra_initial_members(host.facts, members, addresses))
     note_each(check_no_missing_initial_members(host.facts, members, addresses))
-    note_each([masters.unlisted_note(host.facts)])
+    note_each([loopback_note(host.facts, members), masters.unlisted_note(host.facts)])

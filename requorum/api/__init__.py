@@ -32,6 +32,7 @@ from requorum.hosts.diagnosis.health import (
     check_same_member_list,
     check_starts_at_boot,
     inventory_cleanup_notes,
+    loopback_note,
     reachability,
     upgrade_notes,
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 
 from requorum.common import invocation
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.etcd.api.responses import Member
 from requorum.etcd.versions import capabilities
@@ -186,6 +187,18 @@ def check_same_member_list(reached: Sequence[HostFacts]) -> list[Problem]:
             f"To compare their data and choose which to keep, run `{invocation.command('plan')}`.",
         )
     ]
+
+
+def loopback_note(facts: HostFacts, listed: Collection[Member]) -> str:
+    """Return a note if a member of a cluster with several hosts advertises only loopback URLs; otherwise empty."""
+    own_id = facts.api.status.member_id if facts.api.status else None
+    urls = [url for member in listed if member.id == own_id for url in member.client_urls]
+    if len(listed) < 2 or not urls or not all(host_of(url) in THIS_MACHINE for url in urls):
+        return ""
+    return (
+        f"The member advertises only {', '.join(urls)} to clients. A client on another host that takes its endpoints from "
+        "the member list cannot reach it. Add the host's address to advertise-client-urls and listen-client-urls."
+    )
 
 
 def check_no_extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[Problem]:

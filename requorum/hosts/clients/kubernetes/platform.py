@@ -26,6 +26,11 @@ _RESTART_WATCHERS = (
     "Then restart kube-proxy, the network plugin and CoreDNS, and likewise any ingress controller and operator:\n"
     "  kubectl -n kube-system rollout restart daemonset,deployment"
 )
+_RESTART_API_SERVERS = (
+    "Restart the Kubernetes API servers, one at a time, and check that they serve. Requorum has not restarted or verified "
+    "any, because it does that only for static pods on the inventory's hosts. Where one runs as a unit, run:\n"
+    "  systemctl restart kube-apiserver"
+)
 _KUBEADM_CONFIG = (
     "The API servers list other etcd endpoints than before. kubeadm would write the old ones at the next upgrade or join. "
     "If the change is to last, set etcd.external.endpoints to {urls}:\n"
@@ -99,6 +104,10 @@ class KubernetesPlatform(Platform[Run]):
         """Return which clients the operator has to restart, and what is left of the hosts that are not members."""
         plane, bump, tasks = _control_plane_of(run), run.bump, self.notes(run)
         if plane is None:
+            # Without a bump, the task that names the clients to restart has the API servers among them.
+            is_unmentioned = bump and bump.is_kubernetes and not bump.clients_to_restart
+            if is_unmentioned and not run.hosts(Role.MASTERS):
+                tasks.append(Lasting(_RESTART_API_SERVERS))
             return tasks
         if bump and bump.clients_to_restart:  # without `masters`, the run itself reports the result of the bump
             tasks.append(Lasting(f"{bump.task}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.api import Verdict, check_same_member_list, check_verdict
+from requorum.api import Verdict, check_same_member_list, check_verdict, loopback_note
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.health import (
@@ -107,6 +107,15 @@ def test_removed_member_in_initial_cluster_is_reported() -> None:
 def test_initial_cluster_may_match_by_url_or_by_host() -> None:
     assert compare(f"m0={peer(0)},m1=https://{name(1)}:2380,m2=http://etcd-2.example.com:2380", 0, 1, 2) == ([], [])
     assert compare("", 0, 1, 2) == ([], []), "a member with data does not need it"
+
+
+def test_a_member_that_advertises_only_localhost_gets_a_note() -> None:
+    facts = healthy(0)
+    listed = facts.api.members.members
+    assert loopback_note(facts, listed) == ""
+    local = [replace(member, client_urls=("http://localhost:2379",)) for member in listed]
+    assert "only http://localhost:2379" in loopback_note(facts, local)
+    assert loopback_note(facts, local[:1]) == "", "a single member may serve only its own host"
 
 
 def test_members_must_report_the_same_cluster_and_member_list() -> None:

@@ -13,6 +13,7 @@ from requorum.api import operations
 from requorum.etcd.bump import MARGIN, DatabaseBump, Reason
 from requorum.etcd.restore import Restore
 from requorum.etcd.storage.control_plane import has_kubernetes_write
+from requorum.hosts.clients.kubernetes.platform import KubernetesPlatform
 from requorum.hosts.diagnosis.assessment.histories import are_contradictory
 from requorum.hosts.diagnosis.bump import describe_second_cluster
 from requorum.hosts.diagnosis.preflight.hosts import check_host
@@ -101,6 +102,9 @@ def test_bump_follows_the_possible_loss(
     assert (run.current_diagnosis.verdict, run.bump.reason) == (Verdict.LOST, reason)
     assert ('"database_bump"' in run.marker.text()) == bool(run.hosts(Role.BUMPED)) == (reason is None)
     assert bool(run.client_manual_tasks()) == (reason is Reason.DISABLED)
+    # No API server was found, so one task or the other has to name them.
+    tasks = KubernetesPlatform(frozenset()).manual_tasks(run)
+    assert ("systemctl restart kube-apiserver" in "".join(tasks)) != (reason is Reason.DISABLED)
 
 
 @pytest.mark.parametrize(
