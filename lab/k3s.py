@@ -1,7 +1,7 @@
 """Turn the three hosts of a lab into servers of a fake k3s (`lab/standins/k3s.py`), laid out as by k3s's installer.
 
-The first server has `--cluster-init` in its unit, and generates the token. The second has `--server` in its unit, and
-the password in k3s.service.env. The third has `server` and the full token in config.yaml.
+The first server has `--cluster-init` in its unit, and generates the token. The second has `-s` and the password in its
+unit. The third has `server` and the full token in config.yaml. Each has the agents' token in another place.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ RELEASE = "trixie"
 PACKAGES = rootfs.STANDIN_PACKAGES
 HOME = "/var/lib/rancher/k3s/server"
 CONFIG = "/etc/rancher/k3s/config.yaml"
+AGENT_TOKEN = "lab-agent-token"
 UNIT = "/etc/systemd/system/k3s.service"
 
 _PLACE = "usr/local/lib/k3s-standin"
@@ -43,6 +44,7 @@ Delegate=yes
 TimeoutStartSec=0
 Restart=always
 RestartSec=5s
+Environment={environment}
 ExecStart=/usr/local/bin/k3s \\
     server \\
 {words}
@@ -57,9 +59,11 @@ def install(lab: Lab) -> None:
     lab.boot(*lab.hosts)
     first, second, third = lab.hosts
     url = f"https://{first.address}:6443"
-    _set_up(lab, first, words=("--cluster-init",))
-    _set_up(lab, second, words=("--server", url), variables=f"K3S_TOKEN='{password(lab, first)}'\n")
-    _set_up(lab, third, config=f"server: {url}\ntoken: {token(lab, first)}\n")
+    _set_up(lab, first, words=("--cluster-init",), variables=f"K3S_AGENT_TOKEN='{AGENT_TOKEN}'\n")
+    _set_up(
+        lab, second, words=("-s", url, "--agent-token", AGENT_TOKEN), environment=f"K3S_TOKEN={password(lab, first)}"
+    )
+    _set_up(lab, third, config=f"server: {url}\ntoken: {token(lab, first)}\nagent-token: {AGENT_TOKEN}\n")
 
 
 def _provision(lab: Lab, host: Host) -> None:
@@ -75,9 +79,13 @@ def _provision(lab: Lab, host: Host) -> None:
     disk.link("usr/local/bin/k3s", f"/{_PLACE}/k3s.py")
 
 
-def _set_up(lab: Lab, host: Host, *, words: tuple[str, ...] = (), variables: str = "", config: str = "") -> None:
+def _set_up(
+    lab: Lab, host: Host, *, words: tuple[str, ...] = (), environment: str = "", variables: str = "", config: str = ""
+) -> None:
     quoted = "".join(f"\t'{word}' \\\n" for word in words)
-    lab.run(host, f"install -m 644 /dev/stdin {UNIT}", stdin=_UNIT.format(unit=UNIT, words=quoted))
+    lab.run(
+        host, f"install -m 644 /dev/stdin {UNIT}", stdin=_UNIT.format(unit=UNIT, words=quoted, environment=environment)
+    )
     lab.run(host, f"install -m 600 /dev/stdin {UNIT}.env", stdin=variables)
     lab.run(host, f"install -D -m 600 /dev/stdin {CONFIG}", stdin=f"{config}disable:\n  - traefik\n")
     lab.run(host, "systemctl enable --now k3s || ! journalctl -u k3s -n 30 >&2", timeout=120)

@@ -10,6 +10,9 @@ It reproduces this behaviour of k3s as of August 2026:
 - a start clears the member's own NOSPACE alarm, waits while it has another, and fails while etcd refuses writes;
 - one server renews the controllers' lock, and exits when it cannot. The others stay active without quorum;
 - a reset refuses while `server` is set. A restore moves the data aside before it verifies the snapshot and the token;
+- every start and reset writes the agent's token to cred/passwd, and renews expired certificates;
+- a start that cannot ask another server reads a temporary copy of the database;
+- with `log`, all output goes to that file, and systemd is notified at once;
 - a failed join ends with exit code 0, as a reset does.
 
 Unlike k3s, it has no Kubernetes, agent, S3 or scheduled snapshots, and etcd is a child process. Learners are promoted
@@ -124,6 +127,7 @@ class Server:
         self.is_reset = settings.is_on("cluster-reset")
         token_file = settings.text("token-file")
         self.token = Token.parse(Path(token_file).read_text() if token_file else settings.text("token"))
+        self.agent_token = settings.text("agent-token")
         self.name = ""
         self.etcd: subprocess.Popen[bytes] | None = None
         self.etcd_log: threading.Thread | None = None
@@ -160,7 +164,17 @@ class Server:
                     raise FatalError(f"failed to validate token: {error}") from error
                 log("warning", f"cannot compare the certificates with the other server's: {error}")
         if has_wal and (bootstrap := self.read_bootstrap()):
+            self.copy_database()
             self.reconcile(bootstrap)
+
+    def copy_database(self) -> None:
+        """Make and remove the temporary copy. Raises OSError if there is no room for it."""
+        temporary = self.home / "db/etcd-tmp"
+        temporary.mkdir(exist_ok=True)
+        try:
+            shutil.copy(self.data / "member/snap/db", temporary)
+        finally:
+            shutil.rmtree(temporary)
 
     def ask_server(self, path: str) -> Json:
         """Send a request to the server to join. A CA on the disk is trusted, unless the token names another."""
@@ -195,7 +209,7 @@ class Server:
         k3s_secrets.write_shared(self.home, bootstrap)
 
     def write_secrets(self) -> None:
-        password = k3s_secrets.generate(self.home, self.address, self.token.password)
+        password = k3s_secrets.generate(self.home, self.address, self.token.password, self.agent_token)
         self.token = Token(password, self.token.ca_hash)
         k3s_secrets.write_token(self.home, password)
 
@@ -445,7 +459,7 @@ class Server:
         if bootstrap := self.read_bootstrap():
             shutil.copytree(self.home / "tls", self.home / f"tls-{int(time.time())}")
             k3s_secrets.write_shared(self.home, bootstrap)
-            k3s_secrets.generate(self.home, self.address, self.token.password)
+            k3s_secrets.generate(self.home, self.address, self.token.password, self.agent_token)
         raise ShutdownError("this is now the only member, restart without --cluster-reset flag now")
 
     def restore(self, snapshot: Path) -> None:
@@ -499,6 +513,11 @@ def notify_systemd() -> None:
 
 def run_server(words: list[str]) -> None:
     server = Server(k3s_settings.read(k3s_settings.SERVER, words, os.environ))
+    if log_file := server.settings.text("log"):
+        with open(log_file, "ab") as file:
+            os.dup2(file.fileno(), sys.stdout.fileno())
+            os.dup2(file.fileno(), sys.stderr.fileno())
+        notify_systemd()
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(0))
     try:
         server.run()

@@ -55,8 +55,8 @@ def sha256(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def generate(home: Path, address: str, password: str) -> str:
-    """Create the missing files in the server's directory, and renew certificates of another CA.
+def generate(home: Path, address: str, password: str, agent_token: str) -> str:
+    """Create the missing files in the server's directory, and renew certificates that are expired or of another CA.
 
     Return the password in force: the given one, else that in cred/passwd, else a new one.
     """
@@ -74,10 +74,11 @@ def generate(home: Path, address: str, password: str) -> str:
     if not (home / "cred/ipsec.psk").exists():
         (home / "cred/ipsec.psk").write_text(f"{secrets.token_hex(48)}\n")
     passwd = home / "cred/passwd"
-    present = passwd.read_text().partition(",")[0] if passwd.exists() else ""
-    password = password or present or secrets.token_hex(16)
-    if password != present:
-        passwd.write_text(f"{password},node,node,k3s:agent\n{password},server,server,k3s:server\n")
+    present = passwd.read_text() if passwd.exists() else ""
+    password = password or present.partition(",")[0] or secrets.token_hex(16)
+    wanted = f"{password},server,server,k3s:server\n{agent_token or password},node,node,k3s:agent\n"
+    if wanted != present:
+        passwd.write_text(wanted)
     return password
 
 

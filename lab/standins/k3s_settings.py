@@ -2,6 +2,7 @@
 
 A later file replaces a value, unless its key ends in `+`. A flag replaces a single value, and adds to a list.
 An unknown key in a file is skipped, but an unknown flag is an error, even if the real k3s has it.
+So is a command line with both forms of one flag.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ SERVER = (
     *_COMMON,
     Flag("server", "K3S_URL", "s"),
     Flag("token", "K3S_TOKEN", "t"),
+    Flag("agent-token", "K3S_AGENT_TOKEN"),
+    Flag("log", alias="l"),
     Flag("token-file", "K3S_TOKEN_FILE"),
     Flag("cluster-init", "K3S_CLUSTER_INIT", is_switch=True),
     Flag("cluster-reset", "K3S_CLUSTER_RESET", is_switch=True),
@@ -85,6 +88,7 @@ def read(flags: Sequence[Flag], words: Sequence[str], variables: Mapping[str, st
 def _parse(flags: Sequence[Flag], words: Sequence[str]) -> dict[str, list[str]]:
     by_name = {flag.name: flag for flag in flags} | {flag.alias: flag for flag in flags if flag.alias}
     typed: dict[str, list[str]] = {}
+    spellings: dict[str, str] = {}
     rest = list(words)
     while rest:
         word = rest.pop(0)
@@ -92,6 +96,8 @@ def _parse(flags: Sequence[Flag], words: Sequence[str]) -> dict[str, list[str]]:
         if not word.startswith("-") or name not in by_name:
             raise FatalError(f"the fake k3s does not know the argument {word.partition('=')[0]}")
         flag = by_name[name]
+        if spellings.setdefault(flag.name, name) != name:
+            raise FatalError(f"two forms of the flag {flag.name} are used")
         if not equals and flag.is_switch:
             value = "true"
         elif not equals:

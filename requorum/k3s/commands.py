@@ -2,6 +2,7 @@
 
 Invariant: data is moved aside only after it was copied, and is never deleted. Before that, its server is pointed at
 another, so that no start can bootstrap a second cluster. The commands for a host stop at the first one that fails.
+The last stage removes the settings that only a join needs.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import posixpath
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
@@ -21,7 +22,7 @@ from requorum.etcd.api.member_names import member_names
 from requorum.etcd.versions import release_of
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, RESET_DONE, Server, Survey, name_node
-from requorum.k3s.settings import QUOTA
+from requorum.k3s.settings import FORMER_FLAG, QUOTA
 from requorum.k3s.work import Salvage, Work
 from requorum.remote.endpoint import resolve
 from requorum.remote.sudo import uses_sudo
@@ -29,6 +30,8 @@ from requorum.remote.sudo import uses_sudo
 _MOVED = ("db/etcd", "db/state.db", "db/state.db-wal", "db/state.db-shm", "tls", "cred")
 """A server that was reinstalled has other certificates, and joins only without them."""
 _COPIED = (*_MOVED, "db/snapshots", "token")
+_RESET_UNIT = "requorum-reset.service"
+_RESET_UNIT_FILE = f"/run/systemd/system/{_RESET_UNIT}"
 
 
 def format_block(host: str, commands: Iterable[str]) -> str:
@@ -37,6 +40,20 @@ def format_block(host: str, commands: Iterable[str]) -> str:
     if not chained:
         return ""
     return lines(f"On {host}, as root:" if host else "On this machine:", chained)
+
+
+def advise_rancher(survey: Survey, *, restores: bool) -> str:
+    """Return what the operator must know if Rancher manages the cluster; otherwise empty."""
+    if not any(server.settings.is_managed_by_rancher for server in survey.servers.values()):
+        return ""
+    if restores:
+        return (
+            "Rancher manages this cluster. Try its own restore first, under Cluster Management > Snapshots, if you can "
+            "accept losing every write since its snapshot. Otherwise change nothing in Rancher until you have finished here."
+        )
+    return (
+        "Rancher manages this cluster, and may restart its servers. Change nothing there until you have finished here."
+    )
 
 
 @dataclass(frozen=True)
@@ -61,7 +78,15 @@ class Instructions:
 
         A server that lacks the cluster's token gets it in a stage of its own, before it has to start.
         """
+        stage = self._choose_stage()
+        return replace(stage, purpose=lines(advise_rancher(self.survey, restores=self.work.restores), stage.purpose))
+
+    def _choose_stage(self) -> Stage:
         work = self.work
+        if work.renewals:
+            return self._renew()
+        if work.cleanups:
+            return self._clean_up()
         if work.salvage:
             return self._make_snapshot(work.salvage)
         if work.snapshot:
@@ -83,6 +108,27 @@ class Instructions:
         return [self.survey.servers[name] for name in names]
 
     # The stages
+
+    def _renew(self) -> Stage:
+        blocks = []
+        for server in self._servers(self.work.renewals):
+            blocks.append(format_block(server.name, [f"systemctl restart --no-block {server.settings.unit}"]))
+        # A renewed member refuses the expired certificates of its peers, so they cannot take turns.
+        purpose = f"Restart {', '.join(self.work.renewals)}, which renews the certificates. The API is down meanwhile."
+        return Stage(purpose, [*blocks, self._plan_again()])
+
+    def _clean_up(self) -> Stage:
+        blocks = []
+        for server in self._servers(self.work.cleanups):
+            settings = server.settings
+            commands = []
+            if settings.former_join_url and "server" in settings.fixed_by_flag:
+                commands = _edit_flag(server, "server", settings.former_join_url)
+            blocks.append(format_block(server.name, [*commands, shlex.join(["rm", *settings.leftovers])]))
+        purpose = (
+            "Remove the temporary settings. While `server` is set, a later reset is refused. No restart is needed."
+        )
+        return Stage(purpose, [*blocks, self._plan_again(keeps_flags=False)])
 
     def _make_snapshot(self, salvage: Salvage) -> Stage:
         blocks = []
@@ -107,14 +153,15 @@ class Instructions:
         settings = target.settings
         others = self._servers(self.work.rejoins)
         upload = f"/var/tmp/requorum-{self.work.snapshot_sha256[:12]}.db"
+        log = target.locate_reset_log(self.work.snapshot_sha256)
         blocks = [format_block("", [self._upload(target.name, self.work.snapshot, upload)])]
         for server in others:
             blocks.append(format_block(server.name, self._set_aside(server, self._point(server, target))))
         commands = [
             # The target keeps its data unless the whole snapshot has arrived.
             f"echo '{self.work.snapshot_sha256}  {upload}' | sha256sum -c",
-            *self._set_aside(target, self._prepare_reset(target, others)),
-            *self._reset(target, upload),
+            *self._set_aside(target, [*self._prepare_reset(target, others), *_define_reset(target, upload, log)]),
+            *_run_reset(log),
             f"systemctl start --no-block {settings.unit}",
         ]
         version = f" ({target.version})" if target.version else ""
@@ -138,21 +185,6 @@ class Instructions:
             commands += self._point(target, others[0] if others else target)
         commands.append(f"mkdir -p {shlex.quote(settings.server_dir)}/db")
         return commands
-
-    def _reset(self, target: Server, upload: str) -> list[str]:
-        """Return the commands that restore the uploaded snapshot, and fail unless that has succeeded."""
-        settings = target.settings
-        reset = [settings.program, "server", *(f"--{name}={value}" for name, value in settings.flags)]
-        # k3s refuses a reset while `server` is set. If S3 is configured, it would look for the snapshot there.
-        reset += ["--server=", "--etcd-s3=false", "--cluster-reset", f"--cluster-reset-restore-path={upload}"]
-        # A root shell lacks the unit's variables, among which the token may be.
-        sourced = "".join(f". {shlex.quote(path)} && " for path in settings.environment_files)
-        log = shlex.quote(target.locate_reset_log(self.work.snapshot_sha256))
-        return [
-            f"(set -a && {sourced}{shlex.join(reset)} > {log} 2>&1; tail -n 3 {log})",
-            # An interrupted reset exits with 0 too.
-            f"grep -qF {shlex.quote(RESET_DONE)} {log}",
-        ]
 
     def _describe_lost(self) -> str:
         if not self.survey.unreachable:
@@ -368,11 +400,49 @@ class Instructions:
                 yield f'-o{option}="{value}"' if " " in str(value) else f"-o{option}={value}"
 
 
+def _define_reset(server: Server, upload: str, log: str) -> list[str]:
+    """Return the commands that write a temporary copy of the server's unit, which restores the uploaded snapshot.
+
+    That gives the reset every flag and variable of the service, and no secret has to be printed.
+    """
+    settings = server.settings
+    flags = [f"{flag}=" for flag in settings.emptied_flags]
+    # If S3 is configured, k3s would look for the snapshot there.
+    flags += ["--etcd-s3=false", "--cluster-reset", f"--cluster-reset-restore-path={upload}"]
+    # A shell goes in front of the service's command, and adds the flags at the end, where they win.
+    wrapper = f'/bin/sh -c \'exec "$$@" {" ".join(flags)} > "$$0" 2>&1\' "{log.replace("%", "%%")}"'
+    edits = [
+        f"s|^ *ExecStart *= *[-+!]*\\([^ ]\\)|ExecStart={_escape_replacement(wrapper)} \\1|",
+        f"/^ *Environment/s|%[Np]|{settings.unit.removesuffix('.service')}|g",
+    ]
+    overrides = r"\n[Service]\nType=oneshot\nRestart=no\nTimeoutStartSec=0\n"
+    return [
+        f"install -m 600 /dev/null {_RESET_UNIT_FILE}",
+        f"systemctl cat {settings.unit} | sed {' '.join(f'-e {shlex.quote(edit)}' for edit in edits)} > {_RESET_UNIT_FILE}",
+        f"grep -q cluster-reset-restore-path {_RESET_UNIT_FILE}",
+        f"printf '{overrides}' >> {_RESET_UNIT_FILE}",
+        "systemctl daemon-reload",
+    ]
+
+
+def _run_reset(log: str) -> list[str]:
+    """Return the commands that run and remove that unit, and fail unless the restore has succeeded."""
+    log = shlex.quote(log)
+    return [
+        f": > {log}",
+        f"{{ systemctl start {_RESET_UNIT}; rm {_RESET_UNIT_FILE}; systemctl daemon-reload; tail -n 3 {log}; }}",
+        # An interrupted reset exits with 0 too.
+        f"grep -qF {shlex.quote(RESET_DONE)} {log}",
+    ]
+
+
 def _save_snapshot(server: Server) -> str:
     """Return the command with which a serving server saves a snapshot before the member list changes."""
     settings = server.settings
     words = [settings.program, "etcd-snapshot", "save", "--name=before-rejoin"]
-    words += [f"--{name}={value}" for name, value in settings.flags if name in ("data-dir", "config")]
+    words.append(f"--data-dir={settings.data_dir}")
+    if settings.config_file != settings.distribution.config_file:
+        words.append(f"--config={settings.config_file}")
     # In newer releases, this command asks the running server, and has to be told of an unusual port.
     has_server_flag = release_of(server.version.removeprefix("v")) >= (1, 30)
     if has_server_flag and settings.port not in ("6443", settings.distribution.join_port):
@@ -393,24 +463,40 @@ def _stop(server: Server, *, is_certain: bool = False) -> list[str]:
 
 
 def _configure(server: Server, name: str, value: str) -> list[str]:
-    """Return the commands that change a setting: in a drop-in of its own, or in the unit if a flag would override that."""
+    """Return the commands that change a setting: in a drop-in of its own, and in the unit if a flag would override that."""
     settings = server.settings
-    if name in settings.fixed_by_flag:
-        prefix = f"{QUOTA}=" if name == QUOTA else ""
-        # The old value becomes a pattern for sed. An IPv6 address, for example, has brackets.
-        old = re.sub(r"[][.*^$|\\]", r"\\\g<0>", prefix + settings.fixed_by_flag[name])
-        return [
-            shlex.join(["sed", "-i.bak", "--follow-symlinks", f"s|{old}|{prefix}{value}|", settings.unit_file]),
-            # sed succeeds even if it has replaced nothing.
-            shlex.join(["grep", "-qF", prefix + value, settings.unit_file]),
-            "systemctl daemon-reload",
-        ]
     directory = f"{settings.config_file}.d"
     # The last file in alphabetical order wins.
-    file = f"{directory}/{max('zz', settings.last_drop_in)}-requorum-{name}.yaml"
+    file = shlex.quote(f"{directory}/{max('zz', settings.last_drop_in)}-requorum-{name}.yaml")
     # Without the plus sign, this would replace the user's other arguments for etcd.
     line = f'etcd-arg+: ["{QUOTA}={value}"]' if name == QUOTA else f"{name}: {value}"
-    return [f"mkdir -p {shlex.quote(directory)}", f"echo {shlex.quote(line)} > {shlex.quote(file)}"]
+    if name not in settings.fixed_by_flag:
+        return [f"mkdir -p {shlex.quote(directory)}", f"echo {shlex.quote(line)} > {file}"]
+    if name != "server":  # The server keeps needing this value.
+        return _edit_flag(server, name, value)
+    former = FORMER_FLAG + (settings.former_join_url or settings.fixed_by_flag[name])
+    write = f"printf '%s\\n' {shlex.join([line, former])} > {file}"
+    return [f"mkdir -p {shlex.quote(directory)}", write, *_edit_flag(server, name, value)]
+
+
+def _edit_flag(server: Server, name: str, value: str) -> list[str]:
+    """Return the commands that give a flag in the unit another value."""
+    settings = server.settings
+    prefix = f"{QUOTA}=" if name == QUOTA else ""
+    # The old value becomes a pattern for sed. An IPv6 address, for example, has brackets.
+    old = re.sub(r"[][.*^$|\\]", r"\\\g<0>", prefix + settings.fixed_by_flag[name])
+    new = _escape_replacement(prefix + value)
+    return [
+        shlex.join(["sed", "-i.bak", "--follow-symlinks", f"s|{old}|{new}|", settings.unit_file]),
+        # sed succeeds even if it has replaced nothing.
+        shlex.join(["grep", "-qF", prefix + value, settings.unit_file]),
+        "systemctl daemon-reload",
+    ]
+
+
+def _escape_replacement(text: str) -> str:
+    """Return a text for the second part of sed's `s|||`."""
+    return re.sub(r"[|&\\]", r"\\\g<0>", text)
 
 
 def ask_gateway(server: Server, path: str, body: str, seconds: int = 10) -> str:

@@ -10,6 +10,8 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from cryptography import x509
+
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.shell import call, shell_script
 from requorum.common.threads import read_each
@@ -25,6 +27,7 @@ from requorum.offline.salvage.inspection.member import Inspection
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.probes import ports
+from requorum.remote.probes.pod_log import POD_LOG
 from requorum.run.performance.facts import parse_election_timeout
 from requorum.run.unknown import UnreachableHost, as_unreachable
 
@@ -48,7 +51,7 @@ _UNASKED = Api(None, None, linear=False, error="")
 def server_command(function: str, *arguments: str) -> str:
     """Return the command that runs a function of server.sh."""
     heading = f"#: {function.replace('_', ' ')}"
-    functions = shell_script("remote/probes/unmounted.sh") + shell_script("k3s/server.sh")
+    functions = shell_script("remote/probes/unmounted.sh") + POD_LOG + shell_script("k3s/server.sh")
     return f"{heading}\n{functions}{call(function, *arguments)}"
 
 
@@ -76,11 +79,14 @@ class Server:
     nearby: tuple[str, ...]
     """The other `member` directories in the server directory."""
     snapshot: str
-    """The newest file in `db/snapshots`."""
+    """The newest file in `db/snapshots` or in the configured directory."""
     next_aside: int
     """The number of the next directory for old data."""
     reset_logs: tuple[str, ...]
     """The logs of the printed resets that have succeeded."""
+    database_bytes: int = 0
+    expired: tuple[str, ...] = ()
+    """The certificates in `tls/etcd` that have expired by both its clock and the control node's, without `.crt`."""
     metrics_url: str = ""
     election_seconds: float | None = None
     etcd_pid: str = ""
@@ -108,6 +114,11 @@ class Server:
     def is_serving(self) -> bool:
         """It has quorum and its files. An etcd that runs on deleted files still answers, but only until it stops."""
         return self.api.is_healthy and self.has_data and not self.deleted_files
+
+    @property
+    def needs_renewal(self) -> bool:
+        """It runs with expired certificates, and is not known to serve. Each start renews them."""
+        return bool(self.expired) and self.is_running and self.has_data and not self.is_serving
 
     @property
     def revision(self) -> int:
@@ -182,9 +193,8 @@ def survey_servers(remotes: Mapping[str, Remote], inventory: Inventory) -> Surve
 def read_server(remote: Remote, program: str, unit: str) -> Server:
     """Read a server's settings and files, and ask its etcd. Raises SettingsError and RemoteError."""
     settings = read_settings(remote, program, unit)
-    command = server_command(
-        "describe_server", settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX
-    )
+    arguments = [settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX]
+    command = server_command("describe_server", *arguments, settings.snapshot_dir, settings.node_name)
     asked_at = time.time()
     server = _parse_server(remote, settings, remote.run(harmless(command)).stdout, asked_at)
     if server.is_running and server.has_data:
@@ -209,6 +219,7 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
     gateway = next(iter(local_urls), "https://127.0.0.1:2379")
     metrics_urls = [url for url in values.get("listen-metrics-urls", "").split(",") if host_of(url) in THIS_MACHINE]
     holder = re.match(r"/proc/(\d+)/", values.get("open", ""))
+    clock_offset = int(values["clock"]) - asked_at if values.get("clock", "").isdecimal() else 0.0
     return Server(
         name=remote.name,
         ssh_address=remote.host.address,
@@ -233,8 +244,24 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
         snapshot=values.get("snapshot", ""),
         reset_logs=tuple(lists.get("reset", ())),
         next_aside=int(values.get("aside", "1")),
-        clock_offset=int(values["clock"]) - asked_at if values.get("clock", "").isdecimal() else 0.0,
+        database_bytes=int(values.get("database") or 0),
+        expired=_list_expired(lists.get("certificate", ()), min(asked_at, asked_at + clock_offset)),
+        clock_offset=clock_offset,
     )
+
+
+def _list_expired(certificates: Sequence[str], now: float) -> tuple[str, ...]:
+    """Return `Server.expired`, given each name with its file in base64."""
+    expired = []
+    for line in certificates:
+        name, _, encoded = line.partition(" ")
+        try:
+            certificate = x509.load_pem_x509_certificate(base64.b64decode(encoded))
+        except ValueError:  # A damaged file shows in curl's error.
+            continue
+        if certificate.not_valid_after_utc.timestamp() < now:
+            expired.append(name)
+    return tuple(expired)
 
 
 def _parse_deleted_files(open_files: Sequence[str]) -> dict[str, str]:
@@ -303,9 +330,7 @@ def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Serv
     directory = server.settings.server_dir
     # Only a member that has data and gives no answer may have crashed on it. After an `error`, it may be serving.
     if server.has_data and server.api.status is None and not server.api.error:
-        command = server_command("find_crash", directory, server.settings.unit, f"{CRASH_LINES}|{LAUNCHER_FATAL}")
-        log = remote.run(command).stdout
-        return replace(server, crash=parse_crash(log), logged_causes=parse_exit_causes(log))
+        return _with_crash(remote, server)
     if not server.is_serving:
         return server
     peers = [peer for peer in servers if peer.is_serving and _identify_cluster(peer) == _identify_cluster(server)]
@@ -318,6 +343,24 @@ def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Serv
     if result.exit:
         return replace(server, api=replace(server.api, error=f"it did not list its keys at revision {revision}"))
     return replace(server, checksum=result.stdout.strip())
+
+
+def _with_crash(remote: Remote, server: Server) -> Server:
+    """Add why the server or its etcd has last exited."""
+    settings = server.settings
+
+    def read(kind: str, name: str) -> str:
+        lines = f"{CRASH_LINES}|{LAUNCHER_FATAL}"
+        return remote.run(server_command("find_crash", settings.server_dir, lines, kind, name)).stdout
+
+    log = read("file", settings.log_file) if settings.log_file else read("unit", settings.unit)
+    crash = parse_crash(log)
+    causes = parse_exit_causes(log)
+    if settings.distribution.has_etcd_pod:
+        etcd_log = read("pod", "")
+        crash = parse_crash(etcd_log) or crash
+        causes = tuple(dict.fromkeys((*parse_exit_causes(etcd_log), *causes)))
+    return replace(server, crash=crash, logged_causes=causes)
 
 
 def probe_peers(remotes: Mapping[str, Remote], urls: Sequence[str]) -> dict[str, tuple[str, ...]]:

@@ -17,7 +17,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.tls.clocks import check_offset
 from requorum.etcd.versions import release_of
 from requorum.inventory import Inventory
-from requorum.k3s.commands import format_block
+from requorum.k3s.commands import advise_rancher, format_block
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey
 from requorum.k3s.histories import plan_command
@@ -47,7 +47,7 @@ def check_survey(survey: Survey, inventory: Inventory) -> list[Problem]:
                 summary = "It has a SQLite database, and no server has etcd data."
                 problems.append(Problem("etcd-not-found", name, summary, "Requorum cannot recover SQLite."))
     for server in survey.servers.values():
-        if server.api.error:  # By a wrong clock, curl and etcd reject good certificates.
+        if server.api.error or server.needs_renewal:  # By a wrong clock, curl and etcd reject good certificates.
             problems += check_offset(server.name, server.clock_offset)
         problem = _check_server(server)
         if problem:
@@ -81,6 +81,15 @@ def _check_server(server: Server) -> Problem | None:
         return Problem(
             "config-sets-force", name, summary, f"Remove it from {settings.unit} and {settings.config_file}."
         )
+    authorities = [f"{name}.crt" for name in server.expired if name.endswith("-ca")]
+    if authorities:
+        summary = f"etcd's CA has expired: {', '.join(authorities)} in {settings.server_dir}/tls/etcd."
+        remedy = (
+            f"No restart renews a CA. See `certificate rotate-ca` in the documentation of {settings.distribution.name}."
+        )
+        return Problem("certificate-expired", name, summary, remedy)
+    if server.needs_renewal:  # That is why it could not be asked.
+        return check_room_to_start(server)
     if server.api.error:
         code = "auth-enabled" if denial_in(server.api.error) else "member-not-asked"
         summary = f"etcd could not be asked at {server.gateway}, so it is unknown whether it serves: {server.api.error}"
@@ -119,7 +128,7 @@ def _find_member_address(copy: Copy) -> str:
     return ""
 
 
-def find_obstacle(copy: Copy) -> Problem | None:
+def find_obstacle(copy: Copy, serving: Sequence[Server]) -> Problem | None:
     """Return the cause outside etcd that keeps a server with intact data from serving."""
     server = copy.server
     address = _find_member_address(copy)
@@ -129,13 +138,22 @@ def find_obstacle(copy: Copy) -> Problem | None:
         summary = f"Its member has the address {address}, which the host no longer has."
         remedy = lines("Give the host that address again. To keep the new one instead, run:", plan_command(flags))
         return Problem("listen-address-missing", server.name, summary, remedy, flags, Evidence.CONFLICTING_DATA)
-    return _check_space(server, SEGMENT)
+    if server.unit_state == "active":  # Its start is over.
+        return _check_space(server, SEGMENT)
+    return check_room_to_start(server, serving)
+
+
+def check_room_to_start(server: Server, serving: Sequence[Server] = ()) -> Problem | None:
+    """Return a problem if a server with data lacks the room for a start, while these others serve."""
+    # It compares its certificates with the cluster's. Unless another server sends those, it reads a copy of its database.
+    can_ask = server.settings.token and any(map(server.joins, serving))
+    return _check_space(server, SEGMENT if can_ask else max(SEGMENT, server.database_bytes))
 
 
 def _check_space(server: Server, needed: int) -> Problem | None:
     if server.free_bytes is None or server.free_bytes >= needed:
         return None
-    summary = f"{server.settings.server_dir}/db has {size(server.free_bytes)} free, and etcd needs {size(needed)}."
+    summary = f"{server.settings.server_dir}/db has {size(server.free_bytes)} free, and a start needs {size(needed)}."
     return Problem("data-no-space", server.name, summary, "Free space on that disk, without deleting etcd's files.")
 
 
@@ -143,7 +161,10 @@ def check_joiner(server: Server, serving: Sequence[Server], database_size: int) 
     """Return why a server cannot take the cluster's data. Its old data stays on the same disk."""
     problems = []
     # etcd allocates the current file of its WAL and the next one.
-    lack_of_space = _check_space(server, database_size + 2 * SEGMENT)
+    needed = database_size + 2 * SEGMENT
+    if not serving:  # The first start after a restore makes a temporary copy of the database.
+        needed += database_size
+    lack_of_space = _check_space(server, needed)
     if lack_of_space:
         problems.append(lack_of_space)
     # A reinstalled host may have got another release. A version that is unknown is not compared.
@@ -200,13 +221,34 @@ def describe_joining(server: Server) -> Problem:
 def _advise_waiting(server: Server) -> str:
     return lines(
         "If it has just started, wait and run this command again. Otherwise its log has the cause:",
-        command(f"journalctl -u {server.settings.unit} -n 100 --no-pager"),
+        *map(command, server.settings.log_commands),
     )
 
 
 def describe_unready(server: Server) -> str:
     unit = server.settings.unit
-    return f"{server.name}: etcd serves, but {unit} is {server.unit_state}. If that lasts, read `journalctl -u {unit}`."
+    log = server.settings.log_commands[0]
+    return f"{server.name}: etcd serves, but {unit} is {server.unit_state}. If that lasts, run `{log}`."
+
+
+def describe_expired(server: Server) -> Problem:
+    return Problem("certificate-expired", server.name, "etcd's certificates have expired.")
+
+
+def describe_leftovers(server: Server) -> Problem:
+    summary = f"Settings that only its join needed are left in {', '.join(server.settings.leftovers)}."
+    return Problem("recovery-leftover", server.name, summary)
+
+
+def describe_token_drop_in(server: Server) -> str:
+    """Return a note if a server can start only with Requorum's drop-in for the token; otherwise empty."""
+    settings = server.settings
+    if not settings.needs_token_drop_in or "token-file" not in settings.own_drop_ins:
+        return ""
+    return (
+        f"{server.name}: Its own settings do not have the cluster's token, so it depends on "
+        f"{settings.own_drop_ins['token-file']}. Correct them, and a later plan removes that file."
+    )
 
 
 def describe_nospace(database_size: int) -> Problem:
@@ -224,9 +266,23 @@ def describe_missing_token(server: Server) -> Problem:
     return Problem("token-mismatch", "", summary, remedy)
 
 
-def describe_no_data() -> Problem:
+def describe_no_data(survey: Survey) -> Problem:
+    settings = [server.settings for server in survey.servers.values()]
+    searched = [f"{own.server_dir}/db/snapshots" for own in settings] + [own.snapshot_dir for own in settings]
+    places = " or ".join(dict.fromkeys(filter(None, searched)))
     remedy = lines(
-        "Do not start any server. Copy a snapshot to this machine, and run:",
+        "Do not start any server.",
+        advise_rancher(survey, restores=True),
+        describe_uploads(survey),
+        "Copy a snapshot to this machine, and run:",
         command(invocation.command("plan", restore="SNAPSHOT")),
     )
-    return Problem("no-usable-data", "", "No server has usable data or a snapshot.", remedy)
+    return Problem("no-usable-data", "", f"No server has usable data, or a snapshot of its own in {places}.", remedy)
+
+
+def describe_uploads(survey: Survey) -> str:
+    """Return where the servers upload their snapshots; empty if they do not."""
+    locations = dict.fromkeys(filter(None, (server.settings.s3_location for server in survey.servers.values())))
+    return (
+        f"Snapshots are also uploaded to {' and '.join(locations)}, where Requorum has not looked." if locations else ""
+    )

@@ -52,12 +52,23 @@ class Judge:
     def diagnose(self, given: Given | None) -> Diagnosis:
         """Return the verdict with its `Work`. `given` is the snapshot that `--restore` names."""
         refuse_if(findings.check_survey(self.survey, self.inventory))
+        renewals = [server for server in self.survey.servers.values() if server.needs_renewal]
+        if renewals:  # Nothing else is known until they can be asked.
+            return self._renew(renewals)
         diagnosis = self._judge(given)
         if not diagnosis.possible_loss:
             return diagnosis
         # "None" needs evidence from every member, whatever the work is.
         loss = replace(diagnosis.possible_loss, uninspected=tuple(self._find_missing(self._members)))
         return replace(diagnosis, possible_loss=loss)
+
+    def _renew(self, servers: Sequence[Server]) -> Diagnosis:
+        problems = tuple(map(findings.describe_expired, servers))
+        work = Work(findings=problems, renewals=tuple(server.name for server in servers))
+        meaning = "The servers cannot be asked until a restart has renewed their certificates."
+        loss = Loss(why_none="A restart changes no data.", uninspected=tuple(self._find_missing(())))
+        diagnosis = Diagnosis(Verdict.UNPROVEN, (), meaning=meaning, possible_loss=loss, down=not self.survey.groups)
+        return diagnosis.with_plan(work)
 
     def _judge(self, given: Given | None) -> Diagnosis:
         if given is None:
@@ -191,13 +202,20 @@ class Judge:
         if not (work.starts or work.alarms):
             work = self._add_removals(work)
         members = tuple(server.name for server in self._serving)
-        verdict = Verdict.DEGRADED if work else Verdict.HEALTHY
-        loss = self._describe_loss("The cluster has quorum.") if work else Loss()
         is_empty = self._serving[0].revision <= 1  # An empty store has revision 1.
-        proof = tuple(
-            findings.describe_unready(server) for server in self._serving if server.unit_state == "activating"
-        )
-        return Diagnosis(verdict, proof, members=members, possible_loss=loss, never_written=is_empty).with_plan(work)
+        proof = [findings.describe_unready(server) for server in self._serving if server.unit_state == "activating"]
+        proof += filter(None, map(findings.describe_token_drop_in, self._serving))
+        diagnosis = Diagnosis(Verdict.HEALTHY, tuple(proof), members=members, never_written=is_empty)
+        untidy = [server for server in self._serving if server.settings.leftovers]
+        loss = self._describe_loss("The cluster has quorum.")
+        if work:
+            diagnosis = replace(diagnosis, verdict=Verdict.DEGRADED, possible_loss=loss)
+        elif untidy:
+            problems = tuple(map(findings.describe_leftovers, untidy))
+            work = replace(work, findings=problems, cleanups=tuple(server.name for server in untidy))
+            meaning = "Every server serves, but temporary settings are left."
+            diagnosis = replace(diagnosis, verdict=Verdict.UNFINISHED, meaning=meaning, possible_loss=loss)
+        return diagnosis.with_plan(work)
 
     def _add_removals(self, work: Work) -> Work:
         """Return the work that removes every member which does not serve. Refuse if one of them has to stay."""
@@ -244,6 +262,9 @@ class Judge:
             # A quota that was raised in the settings takes effect only at a restart, so the running one counts.
             enlarged = [server.name for server in kept if not can_keep_history(size, server.running_quota)]
             problems.append(findings.describe_nospace(size))
+            # They restart together, so none can count on another.
+            restarts = (findings.check_room_to_start(self.survey.servers[name]) for name in enlarged)
+            refuse_if(filter(None, restarts))
         digests = self._serving[0].token_digests if self._serving else read_token_digests(self._intact[0].inspection)
         return Work(
             findings=tuple(problems),
@@ -261,7 +282,7 @@ class Judge:
         starts = []
         for copy in self._intact:
             # With an obstacle the start would fail, and every later plan would advise it again.
-            if not copy.server.is_running and not findings.find_obstacle(copy):
+            if not copy.server.is_running and not findings.find_obstacle(copy, self._serving):
                 starts.append(copy.server)
         for server in self._serving:
             # RKE2's etcd is a static pod, which keeps serving after the unit has stopped.
@@ -284,7 +305,9 @@ class Judge:
             # The network is blamed only if the server can connect to its own port, which shows that etcd listens.
             if urls.get(name) in reached.get(name, ()):
                 cut_off = [other for other in reached if urls[name] not in reached[other]]
-            problems.append(findings.find_obstacle(copy) or findings.describe_not_serving(copy.server, cut_off))
+            problems.append(
+                findings.find_obstacle(copy, self._serving) or findings.describe_not_serving(copy.server, cut_off)
+            )
         return problems
 
     def _is_joining(self, server: Server) -> bool:
@@ -292,7 +315,8 @@ class Judge:
         fault = self._faults.get(server.name)
         if fault is None or fault.code != "member-emptied":
             return False
-        if server.unit_state != "activating":  # The unit stays in this state until the server has joined.
+        # The unit is activating until the server has joined. With `log`, it is active at once.
+        if server.unit_state != ("active" if server.settings.log_file else "activating"):
             return False
         # A joining server is a learner. A voter is its old member, for which k3s rejects it as a duplicate.
         if any(self._find_host(member) == server.name and not member.is_learner for member in self._members):
@@ -395,8 +419,10 @@ class Judge:
         # If all members serve, as they may under the CORRUPT alarm, no data has been fetched yet.
         newest = self._kept.newest or next((copy for copy in self.copies.members if copy.is_serving), None)
         if newest is None:
-            raise RefusalError([*self._faults.values(), findings.describe_no_data()])
+            raise RefusalError([*self._faults.values(), findings.describe_no_data(self.survey)])
         salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
+        if newest.path and newest.path == newest.server.snapshot:  # An uploaded snapshot may be newer.
+            salvage = replace(salvage, remarks=(*salvage.remarks, findings.describe_uploads(self.survey)))
         problems = list(self._faults.values())
         is_corrupt = bool(self._list_alarms(CORRUPT))
         if is_corrupt:

@@ -18,6 +18,7 @@ ask_gateway() {
 # the logs of restores.
 describe_server() {
     local server_dir=$1 unit=$2 program=$3 reset_done=$4 aside_prefix=$5
+    local snapshot_dir=$6 node_name=${7:-${HOSTNAME,,}}
     print_server_process "$unit" "$program"
     ip -o addr 2>/dev/null | awk '{sub("/.*", "", $4); print "address=" $4}'
     print_server_entries "$server_dir"
@@ -25,7 +26,8 @@ describe_server() {
     print_server_disk "$server_dir"
     print_server_etcd "$server_dir/db/etcd"
     print_server_nearby_data "$server_dir"
-    print_server_newest_snapshot "$server_dir"
+    print_server_newest_snapshot "$server_dir" "$snapshot_dir" "$node_name"
+    print_server_certificates "$server_dir/tls/etcd"
 }
 
 print_server_process() {
@@ -76,6 +78,7 @@ print_server_disk() {
         fi
     done
     echo "unmounted=$(unmounted "$server_dir/db/etcd")"
+    echo "database=$(stat -Lc %s "$server_dir/db/etcd/member/snap/db" 2>/dev/null)"
     echo "free=$(df -P -B1 "$server_dir/db" 2>/dev/null | awk 'NR == 2 {print $4}')"
 }
 
@@ -104,13 +107,31 @@ print_server_nearby_data() {
 }
 
 print_server_newest_snapshot() {
-    local server_dir=$1
+    local server_dir=$1 snapshot_dir=$2 node_name=$3
     # A snapshot has the suffix .part until it is complete.
-    find -H "$server_dir/db/snapshots" -maxdepth 1 -type f -size +0 ! -name '*.part' \
-        -printf '%T@ snapshot=%p\n' 2>/dev/null |
+    local snapshots=(-maxdepth 1 -type f -size +0 ! -name '*.part')
+    local print=(-printf '%T@ snapshot=%p\n')
+    {
+        find -H "$server_dir/db/snapshots" "${snapshots[@]}" "${print[@]}"
+        # Other clusters may share a configured directory. A snapshot is named after its node.
+        if [ -n "$snapshot_dir" ]; then
+            timeout 10 find -H "$snapshot_dir" "${snapshots[@]}" -name "*-$node_name-*" "${print[@]}"
+        fi
+    } 2>/dev/null |
         sort -n |
         tail -n 1 |
         cut -d ' ' -f 2-
+}
+
+# Print the name of each of etcd's certificates, and its file in base64. There may be no openssl.
+print_server_certificates() {
+    local tls=$1
+    local name
+    for name in client server-client peer-server-client server-ca peer-ca; do
+        if [ -s "$tls/$name.crt" ]; then
+            echo "certificate=$name $(base64 -w 0 "$tls/$name.crt")"
+        fi
+    done
 }
 
 # Print each answer on one line, after its topic and curl's exit code.
@@ -170,12 +191,29 @@ send_member() {
     { tar -chf - --exclude='*.tmp' "$@" -C "$member_dir" "${parts[@]}" || [ $? = 1 ]; } | gzip -1
 }
 
-# Print the unit's last fatal error for `parse_crash`. `crash_lines` matches the lines of interest.
+# Print the last lines of the file that the setting `log` names, each after its time.
+file_log() {
+    local file=$1 count=$2
+    # A line of a stack trace has no time, and gets that of the line before it.
+    tail -n "$count" "$file" | awk '
+        match($0, /^(time=|[{]"level":"[a-z]+","ts":)"[0-9][^"]+/) {
+            time = substr($0, 1, RLENGTH)
+            sub(/.*"/, "", time)
+        }
+        time { print time, $0 }'
+}
+
+# Print the last fatal error in a log, for `parse_crash`. `crash_lines` matches the lines of
+# interest. The log is that of a `unit`, that in a `file`, or that of etcd's `pod`.
 find_crash() {
-    local server_dir=$1 unit=$2 crash_lines=$3
+    local server_dir=$1 crash_lines=$2 kind=$3 name=$4
     # A crash from before this time was about other data.
     stat -Lc %Z "$server_dir/db/etcd/member" 2>/dev/null || echo 0
-    journalctl -u "$unit" -n 3000 --no-pager --all -o short-iso 2>/dev/null |
+    case $kind in
+        unit) journalctl -u "$name" -n 3000 --no-pager --all -o short-iso ;;
+        file) file_log "$name" 3000 ;;
+        pod) pod_log 3000 ;;
+    esac 2>/dev/null |
         grep -aE -A 16 "$crash_lines" |
         tail -n 60 |
         cut -c 1-800

@@ -25,24 +25,30 @@ from requorum.etcd.config.values import parse_quota
 from requorum.remote import Remote
 from requorum.remote.probes.distributions import DISTRIBUTIONS, Distribution
 from requorum.remote.probes.files import PRINT_CONTENT, parse_files
+from requorum.remote.probes.pod_log import POD_LOGS
 
 QUOTA = "quota-backend-bytes"
-_SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t": "token"}
+_SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "l": "log", "s": "server", "t": "token"}
 _VARIABLES = {
     "cluster-init": "CLUSTER_INIT",
     "cluster-reset": "CLUSTER_RESET",
     "config": "CONFIG_FILE",
     "data-dir": "DATA_DIR",
     "datastore-endpoint": "DATASTORE_ENDPOINT",
+    "node-name": "NODE_NAME",
     "server": "URL",
     "supervisor-port": "SUPERVISOR_PORT",
     "token": "TOKEN",
     "token-file": "TOKEN_FILE",
 }
-_NOT_FOR_A_RESET = re.compile(r"config|data-dir|server|cluster-(init|reset).*|(agent-)?token|etcd-s3.*|vpn-auth")
-"""Matches the flags that the printed reset sets by itself, and those that may be secret."""
-_SECRET_VALUE = re.compile(r"secret[\w-]*=|password[\w-]*=|token[\w-]*=|://[^/]*@", re.IGNORECASE)
+_OWN_DROP_IN = re.compile(r".*-requorum-([a-z-]+)\.yaml")
+_RANCHERS_DROP_IN = "50-rancher.yaml"
+FORMER_FLAG = "# The unit had: "
+"""Begins the line in Requorum's drop-in that has the value of a flag before the unit was edited."""
 _FALSE = ("", "0", "f", "false")
+
+Values = dict[str, list[str]]
+"""The values of each setting."""
 
 
 class SettingsError(Exception):
@@ -87,13 +93,25 @@ class Settings:
     unit_file: str
     """The file that has the unit's ExecStart."""
     program: str
-    flags: tuple[tuple[str, str], ...]
-    """The unit's flags that a cluster reset needs too, each with its value."""
-    environment_files: tuple[str, ...]
+    emptied_flags: tuple[str, ...]
+    """The flags that a cluster reset has to get with an empty value, spelled as the service spells them."""
     config_file: str
     last_drop_in: str
     """The name of the user's last file in `config.yaml.d`; empty if there is none."""
+    own_drop_ins: Mapping[str, str]
+    """The files that Requorum's commands have put there, by their setting."""
+    former_join_url: str
+    """The value of the unit's `--server` before Requorum's commands edited it; empty if they have not."""
+    is_managed_by_rancher: bool
     data_dir: str
+    node_name: str
+    """Empty if it is the host's name."""
+    snapshot_dir: str
+    """The value of `etcd-snapshot-dir`."""
+    s3_location: str
+    """A phrase for where snapshots are uploaded; empty if they are not."""
+    log_file: str
+    """The file that gets the log in place of the journal; empty if there is none."""
     join_url: str
     """The value of `server`. Without it, a server that has no data bootstraps a new cluster."""
     port: str
@@ -106,13 +124,31 @@ class Settings:
     forced_by: str
     """The setting that makes every start force a new cluster; empty if there is none."""
     token: Token | None
-    """The configured token. It is None if only a flag has it, because a cluster reset would not get that one."""
+    """The configured token."""
+    needs_token_drop_in: bool
+    """Without Requorum's drop-in, the settings would have another token than the data needs."""
     token_files: Mapping[str, Token]
     """The tokens in `server/token`, in `token_copy` and in the file that `token-file` names, by path."""
 
     @property
     def server_dir(self) -> str:
         return posixpath.join(self.data_dir, "server")
+
+    @property
+    def leftovers(self) -> list[str]:
+        """The drop-ins of Requorum that a server does not need once it has the cluster's data."""
+        names = ("server",) if self.needs_token_drop_in else ("server", "token-file")
+        return [self.own_drop_ins[name] for name in names if name in self.own_drop_ins]
+
+    @property
+    def log_commands(self) -> list[str]:
+        """The commands that show the end of the server's log, and of its etcd's."""
+        commands = [f"journalctl -u {self.unit} -n 100 --no-pager"]
+        if self.log_file:
+            commands = [f"tail -n 100 {shlex.quote(self.log_file)}"]
+        if self.distribution.has_etcd_pod:
+            commands.append(f"tail -n 100 {POD_LOGS}/*.log")
+        return commands
 
     @property
     def token_copy(self) -> str:
@@ -128,27 +164,26 @@ def read_settings(remote: Remote, program: str, unit: str) -> Settings:
     """Return what the next start of a server's unit would use. Raises SettingsError and RemoteError."""
     distribution = DISTRIBUTIONS[program]
     unit = unit or distribution.unit
-    unit_files = _read_unit(remote, unit)
-    service = unit_files.service
+    service = _read_unit(remote, unit)
     command = service.commands()[-1]
     words = [plain(word) for word in command.words]
     # A wrapper script could add any flag, or remove the data.
     if not command.program.startswith(program) or words[1:2] != ["server"]:
         raise SettingsError(f"{unit} does not run `{program} server` directly, so its settings are unknown.")
     flags = _parse_flags(words[2:])
-    values: dict[str, list[str]] = {}
-    # The sources are added from the weakest to the strongest, and the last value of a setting wins.
+    variables: Values = {}
     for name, suffix in _VARIABLES.items():
         variable = command.environment.get(f"{program.upper()}_{suffix}")
         if variable:
-            values[name] = [plain(variable.text)]
-    usual_config = f"/etc/rancher/{program}/config.yaml"
-    config_file = _last(values, "config") or dict(flags).get("config") or usual_config  # Here the variable wins.
+            variables[name] = [plain(variable.text)]
+    # Here the variable wins.
+    config_file = _last(variables, "config") or dict(flags).get("config") or distribution.config_file
     # The pattern names the file itself, and then its drop-ins that end with .yaml or .yml in any case.
     configs = _read_files(remote, f"{shlex.quote(config_file)}{{,.d/*.[yY]?([aA])[mM][lL]}}")
-    values |= _merge_configs(configs)
-    for name, value in flags:
-        values.setdefault(name, []).append(value)
+    own_drop_ins = {own[1]: own[0] for own in map(_OWN_DROP_IN.fullmatch, configs) if own}
+    users_configs = {path: text for path, text in configs.items() if path not in own_drop_ins.values()}
+    values = _combine(variables, configs, flags)
+    users_values = _combine(variables, users_configs, flags)
     if _last(values, "datastore-endpoint"):
         raise SettingsError(f"{distribution.name} uses an external datastore. Run Requorum on that datastore's hosts.")
 
@@ -156,34 +191,35 @@ def read_settings(remote: Remote, program: str, unit: str) -> Settings:
     if _is_on(_last(values, "disable-etcd")):
         raise SettingsError("This server has `disable-etcd`, so it does not belong in the inventory.")
 
-    data_dir = posixpath.join(command.directory, _last(values, "data-dir") or f"/var/lib/rancher/{program}")
-    token_file = _last(values, "token-file")
-    token_paths = [posixpath.join(data_dir, "server/token"), _locate_token_copy(distribution), token_file]
-    texts = _read_files(remote, shlex.join(filter(None, token_paths)))
-    if token_file:  # k3s prefers the file to any `token`.
-        token = Token.parse(texts.get(token_file, ""))
-    elif "token" in dict(flags):  # The printed reset cannot repeat this flag without revealing the token.
-        token = None
-    else:
-        token = Token.parse(_last(values, "token"))
+    def resolve(name: str) -> str:
+        return command.resolve(_last(values, name)) if _last(values, name) else ""
 
+    data_dir = resolve("data-dir") or f"/var/lib/rancher/{program}"
+    token_paths = [posixpath.join(data_dir, "server/token"), _locate_token_copy(distribution)]
+    token_paths += [_last(values, "token-file"), _last(users_values, "token-file")]
+    texts = _read_files(remote, shlex.join(filter(None, token_paths)))
+    token = _find_token(values, texts)
     etcd_arguments = _parse_etcd_arguments(values.get("etcd-arg", ()))
     by_flag = dict(flags) | _parse_etcd_arguments([value for name, value in flags if name == "etcd-arg"])
-    reset_flags = [("data-dir", data_dir), *(flag for flag in flags if _is_for_a_reset(*flag))]
-    if config_file != usual_config:
-        reset_flags.append(("config", config_file))
     # Requorum names its drop-ins after the last of these. Counting its own would give them a new name in every plan.
-    drop_ins = [posixpath.basename(path) for path in configs if path != config_file and "-requorum-" not in path]
+    drop_ins = [posixpath.basename(path) for path in users_configs if path != config_file]
+    server_drop_in = configs.get(own_drop_ins.get("server", ""), "")
     return Settings(
         distribution=distribution,
         unit=unit,
         unit_file=service.directives("ExecStart")[-1].path,
         program=words[0],
-        flags=tuple(reset_flags),
-        environment_files=unit_files.environment_files,
+        emptied_flags=_list_emptied_flags(words, values),
         config_file=config_file,
         last_drop_in=max(drop_ins, default=""),
+        own_drop_ins=own_drop_ins,
+        former_join_url=server_drop_in.partition(FORMER_FLAG)[2].strip(),
+        is_managed_by_rancher=_RANCHERS_DROP_IN in drop_ins,
         data_dir=data_dir,
+        node_name=_last(values, "node-name"),
+        snapshot_dir=resolve("etcd-snapshot-dir"),
+        s3_location=_describe_s3(values),
+        log_file=resolve("log"),
         join_url=_last(values, "server"),
         port=_find_join_port(distribution, values),
         uses_etcd=bool(_last(values, "server")) or _is_on(_last(values, "cluster-init")),
@@ -191,8 +227,53 @@ def read_settings(remote: Remote, program: str, unit: str) -> Settings:
         fixed_by_flag={name: by_flag[name] for name in ("server", "token-file", QUOTA) if name in by_flag},
         forced_by=_find_forcing_setting(values, etcd_arguments),
         token=token,
+        needs_token_drop_in=not _can_start_with(users_values, token, texts),
         token_files=_parse_token_files(token_paths, texts),
     )
+
+
+def _combine(variables: Values, configs: Mapping[str, str], flags: Sequence[tuple[str, str]]) -> Values:
+    """Return the values of each setting, from the weakest source to the strongest. The last one wins."""
+    values = variables | _merge_configs(configs)
+    for name, value in flags:
+        values[name] = [*values.get(name, ()), value]
+    return values
+
+
+def _find_token(values: Values, texts: Mapping[str, str]) -> Token | None:
+    token_file = _last(values, "token-file")
+    if token_file:  # k3s prefers the file to any `token`.
+        return Token.parse(texts.get(token_file, ""))
+    return Token.parse(_last(values, "token"))
+
+
+def _can_start_with(values: Values, wanted: Token | None, texts: Mapping[str, str]) -> bool:
+    """Return whether a server with these settings can start on data that needs a token."""
+    if not _last(values, "token-file") and not _last(values, "token"):
+        return True  # It reads the token in its data directory.
+    token = _find_token(values, texts)
+    return bool(token and wanted and token.fits(wanted))
+
+
+def _list_emptied_flags(words: Sequence[str], values: Values) -> tuple[str, ...]:
+    """k3s refuses a reset while `server` is set. With `log`, the reset's output would go to that file."""
+    written = {word.lstrip("-").partition("=")[0] for word in words if word.startswith("-")}
+    flags = []
+    for short, name in (("s", "server"), ("l", "log")):
+        if short in written:  # k3s refuses a command line that has both forms of a flag.
+            flags.append(f"-{short}")
+        elif name == "server" or _last(values, name):
+            flags.append(f"--{name}")
+    return tuple(flags)
+
+
+def _describe_s3(values: Values) -> str:
+    if not _is_on(_last(values, "etcd-s3")):
+        return ""
+    bucket = _last(values, "etcd-s3-bucket")
+    if not bucket:  # The name is in a Secret.
+        return "S3"
+    return f"the S3 bucket {posixpath.join(bucket, _last(values, 'etcd-s3-folder')).rstrip('/')}"
 
 
 def _find_join_port(distribution: Distribution, values: Mapping[str, list[str]]) -> str:
@@ -219,14 +300,7 @@ def _parse_token_files(paths: Sequence[str], texts: Mapping[str, str]) -> dict[s
     return tokens
 
 
-@dataclass(frozen=True)
-class _UnitFiles:
-    service: Service = field(repr=False)
-    environment_files: tuple[str, ...]
-    """The paths of those that exist."""
-
-
-def _read_unit(remote: Remote, unit: str) -> _UnitFiles:
+def _read_unit(remote: Remote, unit: str) -> Service:
     listed = remote.run(f"systemctl show {shlex.quote(unit)} -p FragmentPath -p DropInPaths").stdout
     properties = dict(line.partition("=")[::2] for line in listed.splitlines())
     paths = [properties.get("FragmentPath", ""), *properties.get("DropInPaths", "").split()]
@@ -241,13 +315,12 @@ def _read_unit(remote: Remote, unit: str) -> _UnitFiles:
             expanded = re.sub("%(.)", lambda specifier: specifiers.get(specifier[1], ""), directive.value)
             environment_paths.append(expanded.removeprefix("-"))  # A dash marks a file that may be missing.
         environment = _read_files(remote, shlex.join(environment_paths))
-        files = Files(texts | environment)
-        service = Service(paths, specifiers, files)
+        service = Service(paths, specifiers, Files(texts | environment))
         if not service.commands():
             raise SettingsError(f"{unit} has no ExecStart.")
     except ConfigError:  # Its message may quote a token.
         raise SettingsError(f"{unit} or one of its environment files is missing or has a syntax error.") from None
-    return _UnitFiles(service, tuple(path for path in files.used if path not in paths))
+    return service
 
 
 def _read_files(remote: Remote, words: str) -> dict[str, str]:
@@ -302,8 +375,3 @@ def _last(values: Mapping[str, list[str]], name: str) -> str:
 
 def _is_on(value: str) -> bool:
     return value.lower() not in _FALSE
-
-
-def _is_for_a_reset(name: str, value: str) -> bool:
-    """Return whether the printed reset repeats this flag of the unit. That command must show no secret."""
-    return not _NOT_FOR_A_RESET.fullmatch(name) and not _SECRET_VALUE.search(value)

@@ -34,6 +34,10 @@ class Work:
     removals: tuple[Member, ...] = ()
     enlarged: tuple[str, ...] = ()
     """The servers that restart with a larger quota."""
+    renewals: tuple[str, ...] = ()
+    """The servers that restart to renew their certificates."""
+    cleanups: tuple[str, ...] = ()
+    """The servers that still have settings which only their join needed."""
     alarms: tuple[int, ...] = ()
     """The members whose NOSPACE alarm is to be disarmed."""
     size: int = 0
@@ -50,4 +54,5 @@ class Work:
         return bool(self.salvage or self.snapshot)
 
     def __bool__(self) -> bool:
-        return self.restores or any((self.starts, self.rejoins, self.removals, self.enlarged, self.alarms))
+        on_servers = (self.starts, self.rejoins, self.enlarged, self.renewals, self.cleanups)
+        return self.restores or any((*on_servers, self.removals, self.alarms))

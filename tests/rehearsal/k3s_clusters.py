@@ -165,8 +165,15 @@ class Operator:
         self.lab = cluster.lab
         self.directory = directory
         self.password = k3s.password(self.lab, "etcd-2")
+        self.settings = self._read_settings()
         self.pasted: list[Block] = []
         self.has_decided = False
+
+    def _read_settings(self) -> dict[str, str]:
+        """Return the unit of each host that has power, and its drop-ins that name a server."""
+        command = f"cat {k3s.UNIT}; grep -rs server: {k3s.CONFIG}.d"
+        hosts = filter(self.lab.is_on, self.lab.hosts)
+        return {host.short: self.lab.run(host, command, check=False).stdout for host in hosts}
 
     def type(self, script: str) -> Output:
         path = f"{self.directory}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}"
@@ -184,6 +191,7 @@ class Operator:
         print(f"$ {script}\n{done.stdout}[exit {done.returncode}]")
         assert "Traceback" not in done.stdout
         assert self.password not in done.stdout
+        assert k3s.AGENT_TOKEN not in done.stdout
         return done
 
     def install_etcd(self) -> None:
@@ -222,6 +230,7 @@ class Operator:
             if not blocks:
                 assert re.search("^verdict +healthy", done.stdout, re.MULTILINE), done.stdout
                 self.assert_token_is_secret()
+                assert self._read_settings().items() <= self.settings.items()
                 return
             done = self._paste_stage(blocks)
         raise AssertionError(f"there is still work after {MOST_STAGES} stages:\n{done.stdout}")

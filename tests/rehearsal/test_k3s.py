@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -59,6 +60,8 @@ def test_two_emptied_servers_including_the_first(cluster: Cluster, operator: Ope
     cluster.write("etcd-1")
     old_wal = cluster.wal_inode("etcd-1")
     cluster.empty("etcd-0", "etcd-2")
+    for host in ("etcd-1", "etcd-2"):
+        cluster.lab.run(host, f"echo 'log: /var/log/k3s.log' >> {k3s.CONFIG}")
     operator.init("etcd-1")
     operator.follow()
     assert operator.has_pasted(RESET)
@@ -112,6 +115,35 @@ def test_damaged_files_on_a_majority(cluster: Cluster, operator: Operator) -> No
     for host, old_wal in old_wals.items():
         cluster.assert_kept_aside(host, old_wal)
     cluster.assert_survives_restart()
+
+
+@pytest.mark.full
+def test_a_restart_renews_expired_certificates(cluster: Cluster, operator: Operator) -> None:
+    members = cluster.member_ids()
+    operator.init("etcd-0")
+    sign = "openssl x509 -in client.crt -CA server-ca.crt -CAkey server-ca.key -days 0 -out new && mv new client.crt"
+    for host in cluster.lab.hosts:
+        cluster.lab.run(host, f"cd {k3s.HOME}/tls/etcd && {sign}")
+        has_expired = f"cd {k3s.HOME}/tls/etcd && ! openssl verify -CAfile server-ca.crt client.crt"
+        wait.until_passes(partial(cluster.lab.run, host, has_expired), "the certificate has expired", 10)
+    operator.follow()
+    assert operator.has_pasted("systemctl restart")
+    cluster.assert_complete()
+    assert cluster.member_ids() == members
+
+
+@pytest.mark.full
+def test_a_snapshot_in_the_configured_directory_is_found(cluster: Cluster, operator: Operator) -> None:
+    operator.init("etcd-0")
+    setting = f"mkdir /srv/snapshots && echo 'etcd-snapshot-dir: /srv/snapshots' >> {k3s.CONFIG}"
+    cluster.lab.run("etcd-0", f"{setting} && k3s etcd-snapshot save")
+    cluster.empty("etcd-0", "etcd-1", "etcd-2")
+    operator.follow("--survivor")
+    cluster.assert_complete()
+    cluster.assert_survives_restart()
+    # Nothing is left that would keep the first server from a reset of its own.
+    cluster.stop("etcd-0", "etcd-1", "etcd-2")
+    assert "restart without" in cluster.lab.run("etcd-0", f"k3s server {RESET}").stderr
 
 
 @pytest.mark.full

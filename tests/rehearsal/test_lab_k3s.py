@@ -71,6 +71,10 @@ def test_a_restore_needs_the_token_and_brings_back_the_ca(cluster: Cluster) -> N
     assert_ends(cluster, "etcd-2", f"{restore} --server= --token=wrong", 1, "different token")
     assert_ends(cluster, "etcd-2", f"{restore} --server=", 0, "restart without --cluster-reset flag now")
     assert_ends(cluster, "etcd-2", "k3s server --cluster-reset --server=", 1, "reset-flag")
+    assert_ends(cluster, "etcd-2", f"{restore} -s x --server=", 1, "two forms")
+    assert_ends(cluster, "etcd-2", f"{restore} --server= --agent-token=", 0, "restart without --cluster-reset flag now")
+    assert_ends(cluster, "etcd-2", "k3s server", 1, "newer than datastore")
+    assert lab.run("etcd-2", f"{restore} --server= --log /root/log && grep -q 'restart without' /root/log").stderr == ""
     lab.run("etcd-2", f"grep -x 'force-new-cluster: true' {DATA}/config && systemctl start k3s")
     assert k3s.token(lab, "etcd-2") == token
     assert list(cluster.member_ids("etcd-2")) == ["etcd-2"]

@@ -19,6 +19,11 @@ class Distribution:
     has_etcd_pod: bool = False
     """etcd is a static pod, which keeps running after the unit has stopped."""
 
+    @property
+    def config_file(self) -> str:
+        """The default of `--config`."""
+        return f"/etc/rancher/{self.program}/config.yaml"
+
 
 DISTRIBUTIONS = {
     "k3s": Distribution("k3s", "k3s", "k3s.service"),

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import subprocess
+import sys
 import tarfile
 from dataclasses import replace
 
@@ -17,6 +19,7 @@ from requorum.k3s.commands import Instructions
 from requorum.k3s.facts import RESET_DONE
 from requorum.k3s.settings import Token
 from requorum.remote.probes.distributions import DISTRIBUTIONS
+from requorum.run.verdict import Verdict
 from tests.unit.safeguards.fake_k3s import TOKEN, FakeK3s
 from tests.unit.safeguards.hazards import (
     BAD_WAL,
@@ -40,8 +43,9 @@ class Servers(FakeK3s):
     def paste(self, name, functions=""):
         """Run the server's first block, and return its exit code."""
         script = self.blocks(name)[0].replace("/backup", f"{self.directory}/backup")
+        script = script.replace("/run/systemd/system", str(self.directory))
         prelude = f'systemctl() {{ echo "$*" >> {self.directory}/calls; }}\n{functions}\n'
-        return subprocess.run(["bash", "-c", prelude + script], capture_output=True, check=False).returncode
+        return subprocess.run(["bash", "-c", prelude + script], check=False).returncode
 
 
 @pytest.fixture
@@ -96,6 +100,40 @@ def test_a_flag_is_changed_in_the_unit(servers_in):
     assert (servers.directory / "calls").read_text().endswith("daemon-reload\n")
 
 
+@pytest.mark.parametrize("flag", ["", " '--server' 'https://[fd00::9]:6443/a&b'"])
+def test_the_last_stage_leaves_the_settings_as_they_were(servers_in, flag):
+    servers = servers_in(EMPTIED, serving(), serving())
+    unit = servers.root("etcd-0") / "k3s.service"
+    original = unit.read_text().rstrip() + flag + "\n"
+    unit.write_text(original)
+    servers.recover()
+    assert servers.paste("etcd-0") == 0
+    edited = unit.read_text()
+
+    servers = servers_in(*HEALTHY)
+    unit.write_text(edited)
+    servers.recover()
+    assert servers.run.diagnosis.verdict is Verdict.UNFINISHED
+    assert servers.paste("etcd-0") == 0
+    assert unit.read_text() == original
+    assert list((servers.root("etcd-0") / "config.yaml.d").iterdir()) == []
+    servers.recover()
+    assert servers.run.diagnosis.verdict is Verdict.HEALTHY
+
+
+@pytest.mark.parametrize(("members", "restores"), [(LOST_QUORUM, True), ((serving(), serving(), stopped()), False)])
+def test_ranchers_own_restore_comes_first_but_only_if_one_is_needed(servers_in, members, restores):
+    servers = servers_in(*members)
+    servers.recover()
+    assert "Rancher" not in servers.run.stage.purpose
+    drop_ins = servers.root("etcd-1") / "config.yaml.d"
+    drop_ins.mkdir()
+    (drop_ins / "50-rancher.yaml").write_text('{"cni": "calico"}')
+    servers.recover()
+    assert servers.run.stage.purpose.startswith("Rancher manages this cluster")
+    assert ("its own restore first" in servers.run.stage.purpose) == restores
+
+
 def test_lost_quorum_makes_a_bumped_snapshot_and_plans_its_restore(servers_in):
     servers = servers_in(*LOST_QUORUM)
     servers.recover()
@@ -109,7 +147,7 @@ def test_a_restore_moves_the_other_servers_data_aside_before_the_reset(servers_i
     servers.recover()
     text = servers.run.stage.text
     assert text.index("scp ") < text.index("On etcd-2") < text.index("sha256sum -c") < text.index("--cluster-reset ")
-    assert "--server= " in servers.blocks("etcd-1")[0]
+    assert " --server= " in servers.blocks("etcd-1")[0]
     assert "--cluster-reset" not in "".join(servers.blocks("etcd-0") + servers.blocks("etcd-2"))
     assert servers.paste("etcd-1") != 0
     assert (servers.root("etcd-1") / "data/server/db/etcd/member").is_dir(), "the snapshot is not on the server"
@@ -178,8 +216,12 @@ def add_setting(servers, name, line):
         config.write(line + "\n")
 
 
-def test_a_server_that_is_joining_is_left_alone(servers_in):
+@pytest.mark.parametrize("has_log_file", [False, True])
+def test_a_server_that_is_joining_is_left_alone(servers_in, has_log_file):
     servers = servers_in(serving(), serving(), EMPTIED)
+    if has_log_file:
+        add_setting(servers, "etcd-2", "log: /var/log/k3s.log")
+        (servers.root("etcd-2") / "state").write_text("ActiveState=active\n")
     assert servers.recover().plan.replaces == ("etcd-2",), "its old member is in the way"
     for name in ("etcd-0", "etcd-1"):
         path = servers.root(name) / "answers/list"
@@ -214,19 +256,48 @@ def test_a_stopped_unit_is_started_although_its_etcd_serves(servers_in):
     assert servers.recover().plan.starts == ("etcd-1",)
 
 
+START_RESET = """
+import os, subprocess, sys
+from requorum.etcd.config.command import Files
+from requorum.etcd.config.systemd import Service
+from requorum.etcd.config.traced import plain
+path = sys.argv[1]
+command = Service([path], {}, Files({path: open(path).read()})).commands()[-1]
+variables = {name: plain(value.text) for name, value in command.environment.items() if name.startswith("K3S_")}
+subprocess.run([plain(word) for word in command.words], env=variables | {"PATH": os.defpath})
+"""
+
+
 @pytest.mark.parametrize("output", ["interrupted", f"Etcd is running, {RESET_DONE}."])
 def test_only_a_finished_reset_is_started_and_counts_as_restored(servers_in, output):
     flags = Decisions(lost=("etcd-1", "etcd-2"))
     servers = servers_in(stopped(), UNREACHABLE, UNREACHABLE, restore=CURRENT, flags=flags)
     root = servers.root("etcd-0")
     db = root / "data/server/db"
+    unit = root / "k3s.service"
+    unit.write_text(f"{unit.read_text().rstrip()} '--agent-token=hush 1'\nEnvironment=K3S_TOKEN=hush2\n")
     (root / "k3s").write_text(
         f'#!/bin/sh\n[ "$1" = server ] || exit\ncp -a {db}/requorum-1/etcd {db}\necho "{output}"\n'
+        f'printf "%s\\n" "$K3S_TOKEN" "$@" > {root}/received\n'
     )
     (root / "k3s").chmod(0o755)
     servers.recover()
+    assert "hush" not in servers.run.stage.text
+    reset_unit = servers.directory / "requorum-reset.service"
+    functions = f"""sha256sum() {{ cat; }}
+systemctl() {{
+    echo "$*" >> {servers.directory}/calls
+    case $* in
+        cat*) cat {unit} ;;
+        "start requorum-reset.service") {sys.executable} -c {shlex.quote(START_RESET)} {reset_unit} ;;
+    esac
+}}"""
     has_succeeded = RESET_DONE in output
-    assert (servers.paste("etcd-0", "sha256sum() { cat; }") == 0) == has_succeeded
+    assert (servers.paste("etcd-0", functions) == 0) == has_succeeded
+    received = (root / "received").read_text().splitlines()
+    assert received[0] == "hush2"
+    assert received[-5:-1] == ["--agent-token=hush 1", "--server=", "--etcd-s3=false", "--cluster-reset"]
+    assert not reset_unit.exists()
     assert ("start --no-block" in (servers.directory / "calls").read_text()) == has_succeeded
     assert "server: https://192.0.2.1:6443" in (root / "config.yaml.d/zz-requorum-server.yaml").read_text()
     servers.recover()

@@ -250,3 +250,17 @@ def test_a_bump_hides_no_write_and_must_clear_an_earlier_bump():
     written_since = Given(SimpleNamespace(revision=MARGIN + 11, last_record=MARGIN + 11), None, is_plain=True)
     assert written_since.unbumped_revision == MARGIN + 11
     assert not written_since.is_bumped_above(20)
+
+
+@pytest.mark.parametrize(("join_url", "codes"), [("https://etcd-0.peers:6443", []), ("", ["data-no-space"])])
+def test_a_start_without_another_server_needs_room_for_a_copy_of_the_database(facts, join_url, codes):
+    facts.change("etcd-2", free_bytes=2 * SEGMENT, database_bytes=3 * SEGMENT)
+    facts.configure("etcd-2", join_url=join_url)
+    assert facts.refusals() == codes
+
+
+def test_a_server_without_data_is_not_restarted_for_its_certificates(facts):
+    facts.change("etcd-2", is_running=True, expired=("client",))
+    assert facts.diagnose().plan(Work).renewals == ("etcd-2",)
+    facts.change("etcd-2", entries=frozenset())
+    assert facts.diagnose().plan(Work).renewals == ()

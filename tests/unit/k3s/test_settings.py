@@ -50,7 +50,6 @@ def test_a_drop_in_appends_only_with_a_plus(tmp_path, key, quota):
 def test_the_data_directory_can_come_from_the_environment_file(tmp_path):
     settings = read(tmp_path, files={"k3s.env": "K3S_DATA_DIR='/big/k3s'\n"})
     assert settings.server_dir == "/big/k3s/server"
-    assert settings.environment_files == (f"{tmp_path}/k3s.env",)
 
 
 def test_the_settings_have_no_secret(tmp_path):
@@ -58,7 +57,24 @@ def test_the_settings_have_no_secret(tmp_path):
     flags += ["--kube-apiserver-arg=oidc-client-secret=hush4", "--secrets-encryption"]
     settings = read(tmp_path, flags=flags, files={"config.yaml": "token: hush5\n"})
     assert "hush" not in repr(settings)
-    assert settings.flags[1:3] == (("node-ip", "192.0.2.1"), ("secrets-encryption", "true"))
+    assert settings.token == Token.parse("hush1")
+
+
+@pytest.mark.parametrize(
+    ("flags", "config", "emptied"),
+    [((), "", ("--server",)), (("-s", "x", "-l=/log"), "", ("-s", "-l")), ((), "log: /log", ("--server", "--log"))],
+)
+def test_a_reset_overrides_a_flag_in_the_form_that_the_service_uses(tmp_path, flags, config, emptied):
+    assert read(tmp_path, flags=flags, files={"config.yaml": config}).emptied_flags == emptied
+
+
+@pytest.mark.parametrize(
+    ("config", "is_needed"), [("", False), ("token: right", False), ("token: new", True), ("token-file: /gone", True)]
+)
+def test_the_drop_in_for_the_token_stays_as_long_as_a_start_needs_it(tmp_path, config, is_needed):
+    drop_in = "config.yaml.d/zz-requorum-token-file.yaml"
+    files = {"config.yaml": config, drop_in: f"token-file: {tmp_path}/file", "file": "K10abc::server:right"}
+    assert read(tmp_path, files=files).leftovers == ([] if is_needed else [f"{tmp_path}/{drop_in}"])
 
 
 def test_an_error_does_not_quote_the_file(tmp_path):

@@ -114,7 +114,9 @@ class FakeK3s(FakeCluster):
     def read_plan(self, run):
         work = run.work
         text = run.stage.text
-        assert not re.search(r"\brm\b|the-secret-password", text), text
+        assert "the-secret-password" not in text
+        for removed in re.findall(r"\brm ([^;&\n]*)", text):
+            assert re.fullmatch(r"(\S+(-requorum-\S+\.yaml|/requorum-reset\.service) ?)+", removed), text
         for block in run.stage.blocks:
             assert "  mv " not in block or 0 < block.index("  tar ") < block.index("  mv "), block
         if work.salvage:
@@ -122,6 +124,10 @@ class FakeK3s(FakeCluster):
         if work.snapshot:
             assert "--cluster-reset-restore-path" in text
             return Plan(self.situation.restore.revision(), rebuilds=True, index=self.find_index())
+        if work.renewals:
+            return Plan(
+                max(self.situation.member(name).data.revision() for name in work.renewals), index=self.find_index()
+            )
         for name in set(work.kept) - set(work.enlarged):
             assert not re.search(rf"On {name}, as root:(\n  .*)*\n  (systemctl stop|mv) ", text), text
         revision = max(self.situation.member(name).data.revision() for name in work.kept)

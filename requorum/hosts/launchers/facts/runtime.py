@@ -15,6 +15,7 @@ from requorum.hosts.launchers.containers import docker as containers
 from requorum.hosts.launchers.containers.compose_state import ComposeState
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT, PodProfile
 from requorum.hosts.launchers.facts.config_files import location
+from requorum.remote.probes.pod_log import POD_LOG, POD_LOGS
 
 Kind = Literal["service", "container", "compose", "static-pod", "data-only"]
 
@@ -113,17 +114,15 @@ ETCD = shell_script("hosts/launchers/facts/etcd_binary.sh") + assign(
 It returns 1 if that binary is in an image and is not available on the host.
 """
 
-POD_LOGS = "/var/log/pods/kube-system_etcd-*/etcd"
-"""Where the kubelet has the logs of kubeadm's etcd written, under every container runtime."""
 KUBEADM_LOG_COMMAND = f"tail -n 50 {POD_LOGS}/*.log"
-"""The command with which an operator reads that log."""
+"""The command with which an operator reads the log of kubeadm's etcd."""
 
 LOG = (
     FIND
     + containers.ENGINE
     + shell_script("hosts/launchers/facts/launcher_log.sh")
     + shell_script("hosts/launchers/facts/etcd_log.sh")
-    + assign(pod_logs_glob=POD_LOGS)
+    + POD_LOG
 )
 """Shell: `etcd_log LINES` prints the end of etcd's service log. `timed_log` and `last_logged` add the times."""
 

@@ -1,0 +1,10 @@
+"""Read the log of etcd's static pod, under kubeadm or RKE2."""
+
+from __future__ import annotations
+
+from requorum.common.shell import assign, shell_script
+
+POD_LOGS = "/var/log/pods/kube-system_etcd-*/etcd"
+"""Where the kubelet has that log written, under every container runtime."""
+POD_LOG = shell_script("remote/probes/pod_log.sh") + assign(pod_logs_glob=POD_LOGS)
+"""Defines the shell function `pod_log COUNT`."""
