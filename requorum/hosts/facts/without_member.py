@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.run.unknown import UnreachableHost
 
 NO_MEMBER = "responds over SSH, but Requorum cannot identify an etcd member on it"
@@ -24,6 +25,10 @@ class HostWithoutMember(UnreachableHost):
     """See `HostFacts.companions`."""
     neighbours: tuple[str, ...] = ()
     """The units that run another application's etcd."""
+    folders: tuple[str, ...] = ()
+    """The `member` directories that are left on it."""
+    left_behind: tuple[NearbyData, ...] = ()
+    """Those of them that have writes which no member has, or that could not be read."""
 
 
 @dataclass(frozen=True, slots=True)

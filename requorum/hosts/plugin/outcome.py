@@ -44,6 +44,12 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
         host = run.all_hosts.get(name)
         if isinstance(host, EmptiedHost):
             emptied.append(host)
+        elif isinstance(host, HostWithoutMember) and host.folders:
+            lines += [
+                f"{short_names([name], run)} is NOT FENCED, and still has its old data in {', '.join(host.folders)}.",
+                "Keep etcd from starting there, also at boot. If the host is retired, remove it from the inventory.",
+                "To let it join, restore or correct its definition of etcd, and run the same command again.",
+            ]
         elif isinstance(host, HostWithoutMember):
             lines += [
                 f"{short_names([name], run)} is NOT FENCED. It {NO_MEMBER}: {sentence(host.reason)}",

@@ -9,10 +9,12 @@ from dataclasses import replace
 from requorum.audit.journal.records import HostSurveyed, VerdictGiven
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
-from requorum.common.wording import as_sentence, lines
+from requorum.common.wording import as_sentence, lines, set_lost
 from requorum.etcd.alarms import CORRUPT, NOSPACE
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.remembered import recall_decisions
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
 from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
@@ -29,7 +31,7 @@ from requorum.hosts.survey.describe import (
     leader_lost_at,
     member_state,
 )
-from requorum.hosts.survey.surveyor import Attempt, ReprovisionedError, UndiscoveredError
+from requorum.hosts.survey.surveyor import Attempt, IdleHostError, ReprovisionedError, UndiscoveredError
 from requorum.inventory.amend import advise_hosts_block
 from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
@@ -123,10 +125,10 @@ def _can_go_ahead(run: Run) -> bool:
 def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     """Survey the hosts, apply the flags that their markers remember, and return notes on those.
 
-    Raises UnansweredError, except for blank hosts that are declared lost. Only the other hosts' markers can tell, so
-    such a host counts as lost until they have been read.
+    Raises UnansweredError, except for hosts without a running etcd that are declared lost. The declaration may be only in
+    the other hosts' markers, so such a host counts as lost until they have been read.
     """
-    blank: dict[str, ReprovisionedError] = {}
+    idle: dict[str, IdleHostError] = {}
     run.decide(run.request.decisions)
     while True:
         try:
@@ -137,11 +139,11 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
         except UndiscoveredError as error:
             attempts = error.attempts or {error.host: error}
             for name, attempt in attempts.items():
-                if isinstance(attempt, ReprovisionedError) and name not in blank:
-                    blank[name] = attempt
+                if isinstance(attempt, IdleHostError) and name not in idle and _may_be_lost(attempt, attempts):
+                    idle[name] = attempt
                 elif isinstance(attempt, UndiscoveredError):
-                    raise _ask(run, {**attempts, **blank}) from None
-            run.surveyor = replace(run.surveyor, lost=run.surveyor.lost.union(blank))
+                    raise _ask(run, {**attempts, **idle}) from None
+            run.surveyor = replace(run.surveyor, lost=run.surveyor.lost.union(idle))
     run.adopt_recovery()
     restores, aborts = run.is_restoring, run.mode == "abort"
     names_member = not set(run.request.decisions.lost) <= set(run.survey)
@@ -150,7 +152,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
         run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts, once_lost=used.lost
     )
     run.decide(recalled.decisions)
-    undeclared = {name: error for name, error in blank.items() if not run.inventory.consent.is_lost(name)}
+    undeclared = {name: error for name, error in idle.items() if not run.inventory.consent.is_lost(name)}
     emptied = [name for name in emptied_hosts(run.survey) if not run.inventory.consent.is_lost(name)]
     is_only_emptied = emptied and not run.reached
     if undeclared or is_only_emptied:
@@ -162,6 +164,14 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     return recalled.notes
 
 
+def _may_be_lost(error: IdleHostError, attempts: Mapping[str, Attempt]) -> bool:
+    """Return whether a marker may remember that the host is lost, or the refusal is going to offer that."""
+    if isinstance(error, ReprovisionedError):
+        return True
+    reached = [facts for facts in attempts.values() if isinstance(facts, HostFacts)]
+    return any(facts.marker or error.has_no_definition for facts in reached)
+
+
 def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> UnansweredError:
     """Return the refusal that has every question, and one block of YAML with which to answer them."""
     wanted = {}
@@ -169,6 +179,9 @@ def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> Unansw
         if not (isinstance(attempt, UnreachableHost) and run.inventory.consent.is_lost(name)):
             wanted[name] = attempt
     questions = collect_questions(run.surveyor, wanted)
+    on_losing = [
+        _advise_on_losing(run, attempt) for attempt in wanted.values() if isinstance(attempt, UndiscoveredError)
+    ]
     block = ""
     if questions.suggested:
         block = lines(
@@ -178,11 +191,33 @@ def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> Unansw
         ", ".join(questions.causes),
         expected="an etcd member and its settings",
         found=questions.describe_causes(),
-        advice=lines(questions.advise(), block, outlook),
+        advice=lines(*on_losing, questions.advise(), block, outlook),
     )
 
 
-def _advise_going_without(run: Run, errors: Sequence[ReprovisionedError]) -> str:
+def _advise_on_losing(run: Run, error: UndiscoveredError) -> str:
+    """Return what `--lost` would do for a host that still has data, or why it has had no effect.
+
+    This is no command to paste, because the host may only be started in a way that Requorum does not know.
+    """
+    name = error.host
+    if error.processes and run.inventory.consent.is_lost(name):
+        return (
+            f"{name} cannot count as lost while etcd is running on it, as process {min(error.processes)}. "
+            "If it is not to be a member any more, stop that etcd or power the host off, and rerun this command."
+        )
+    facts = run.survey.get(name)
+    if not (isinstance(facts, HostWithoutMember) and facts.folders and run.reached):
+        return ""
+    extra = " ".join(describe_extra_writes(copy, with_keys=True) for copy in facts.left_behind)
+    if extra:
+        outcome = f"{extra} The cluster would not have them."
+    else:
+        outcome = f"The other members have every write that is in {', '.join(facts.folders)}."
+    return f"If {name} was retired, {set_lost(name)} to go on without it. {outcome} Otherwise:"
+
+
+def _advise_going_without(run: Run, errors: Sequence[IdleHostError]) -> str:
     """Return how to go on without hosts that were reprovisioned: the later problems, and the command."""
     problems = [
         Problem(

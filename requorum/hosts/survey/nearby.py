@@ -21,6 +21,7 @@ from requorum.hosts.diagnosis.assessment.origins import is_blank, revision_of
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host, lists_host
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.survey.forks import readable_wal
 from requorum.hosts.survey.histories import have_common_record
 from requorum.hosts.survey.member_data import read_data, read_settled
@@ -34,7 +35,7 @@ def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: S
     Data that was never written to is dropped: some packages start etcd when they are installed.
     """
     remote = remotes[facts.name]
-    members = _choose_members(facts, reached)
+    members = _choose_members(facts.name, reached)
     folders = []
     copies = []
     for folder in _list_folders(remote, facts):
@@ -64,10 +65,31 @@ def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: S
     )
 
 
-def _choose_members(facts: HostFacts, reached: Sequence[HostFacts]) -> list[HostFacts]:
+def read_leftover_data(
+    remotes: Mapping[str, Remote], host: HostWithoutMember, reached: Sequence[HostFacts]
+) -> HostWithoutMember:
+    """Return a host whose member cannot be identified, with `left_behind`."""
+    remote = remotes[host.name]
+    members = _choose_members(host.name, reached)
+    copies = []
+    for folder in host.folders:
+        snap = _snap_of(folder)
+        db = _read_db(remote, snap)
+        data = _read_copy(remote, folder, db)
+        if data.unwritten or _was_replaced_by_restore(data, members):
+            continue
+        copy = NearbyData(folder, data, _find_sharing(remotes, remote, snap, db, members))
+        is_unreadable = data.db is None and data.log is None
+        extra = ExtraWrites(0) if is_unreadable else _find_extra_writes(remotes, remote, copy, members)
+        if extra:
+            copies.append(replace(copy, extra=extra))
+    return replace(host, left_behind=tuple(copies))
+
+
+def _choose_members(host: str, reached: Sequence[HostFacts]) -> list[HostFacts]:
     """Return the hosts to compare a copy with. One healthy member speaks for all that have its cluster ID."""
     healthy = {}
-    for member in sorted(reached, key=lambda member: (revision_of(member), member.name == facts.name)):
+    for member in sorted(reached, key=lambda member: (revision_of(member), member.name == host)):
         if member.api.is_healthy:
             healthy[member.cluster_id] = member
     stopped = [member for member in reached if not member.api.is_healthy and has_history(member)]

@@ -57,7 +57,7 @@ from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.hosts.survey.member_data import read_data, read_settled
-from requorum.hosts.survey.nearby import read_nearby_data
+from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
 from requorum.offline.logs.errors import is_overcome, parse_crash
@@ -99,6 +99,8 @@ class UndiscoveredError(UnexpectedOutputError):
     """See `DiscoveryError.question`."""
     other_advice = ""
     """The part of `host_remedy` that does not ask the question."""
+    processes: tuple[int, ...] = ()
+    """The etcd processes on the host."""
     attempts: Mapping[str, Attempt] | None = None
     """What the same survey found on every host."""
 
@@ -106,11 +108,17 @@ class UndiscoveredError(UnexpectedOutputError):
 Attempt = HostFacts | UnreachableHost | UndiscoveredError
 
 
-class ReprovisionedError(UndiscoveredError):
-    """A host has neither an etcd configuration nor etcd data."""
+class IdleHostError(UndiscoveredError):
+    """No etcd is running on a host whose member cannot be identified, so the operator may declare it lost."""
 
     facts: HostWithoutMember
     """What the host counts as if it is emptied or declared lost."""
+    has_no_definition = False
+    """See `DiscoveryError.has_no_definition`."""
+
+
+class ReprovisionedError(IdleHostError):
+    """A host has neither an etcd configuration nor etcd data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +162,7 @@ class Surveyor:
     backup_directory: str
     platforms: Sequence[Platform[Any]] = ()
     lost: frozenset[str] = frozenset()
-    """The hosts that are declared lost. If one was reprovisioned, it is a `HostWithoutMember`."""
+    """The hosts that are declared lost. If no member can be identified on one, it is a `HostWithoutMember`."""
     leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
     """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
     hints: Mapping[str, Hints] = field(default_factory=dict)
@@ -202,6 +210,10 @@ class Surveyor:
         reached |= self._with_histories(reached)
         nearby = [name for name, facts in reached.items() if facts.machine.nearby_data or facts.machine.volume_data]
         reached |= each(nearby, "data", lambda name: read_nearby_data(self.remotes, reached[name], [*reached.values()]))
+        retired = {name: host for name, host in found.items() if isinstance(host, HostWithoutMember) and host.folders}
+        found |= each(
+            retired, "data", lambda name: read_leftover_data(self.remotes, retired[name], [*reached.values()])
+        )
         if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
             is_brief = not before and set() < found.keys() - reached.keys() <= self.probed_earlier
             seconds = BRIEF_SECONDS if is_brief else _seconds_to_probe(reached, before)
@@ -404,7 +416,7 @@ class Surveyor:
             return known
         try:
             return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
-        except ReprovisionedError as error:
+        except IdleHostError as error:
             if name not in self.lost and not isinstance(error.facts, EmptiedHost):
                 raise
             return error.facts
@@ -706,15 +718,25 @@ def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, vers
 
 
 def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
-    problem, kind = error.problem, ReprovisionedError if error.is_blank else UndiscoveredError
+    problem = error.problem
+    traces = error.traces
+    kind = UndiscoveredError
+    if error.is_blank:
+        kind = ReprovisionedError
+    elif traces and not traces.processes:
+        kind = IdleHostError
     found = f"{problem.summary.removesuffix('.')} ({problem.code})"
     converted = kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
     converted.host_remedy = error.host_remedy
     converted.question = error.question
+    converted.processes = traces.processes if traces else ()
     if error.commands_advice:
         converted.other_advice = error.commands_advice.remark
-    if isinstance(converted, ReprovisionedError):
+    if isinstance(converted, IdleHostError):
+        converted.has_no_definition = error.has_no_definition
         unidentified = HostWithoutMember(problem.host, found, error.host_remedy, stop_command=error.stop_command)
+        if traces and not error.is_blank:
+            unidentified = replace(unidentified, folders=traces.data, neighbours=tuple(error.other_clusters))
         facts = error.facts if isinstance(error, EmptiedError) else unidentified
         converted.facts = replace(facts, companions=error.companions)
         if isinstance(converted.facts, EmptiedHost) and error.question:

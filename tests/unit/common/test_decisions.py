@@ -22,6 +22,7 @@ from requorum.hosts.diagnosis.health import inventory_cleanup_notes
 from requorum.hosts.diagnosis.remembered import recall_decisions, record_decisions
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.plugin.outcome import describe_awaited
@@ -32,7 +33,7 @@ from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.procedures.repair import Repairable
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
-from requorum.hosts.survey.surveyor import ReprovisionedError
+from requorum.hosts.survey.surveyor import IdleHostError, ReprovisionedError
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
 from requorum.remote import Remote
@@ -69,13 +70,17 @@ class FakeCluster:
     folder: Path
     patch: pytest.MonkeyPatch
     are_settings_unknown: bool = False
+    has_data: bool = False
 
     def examine(
         self, *hosts: Host, flags: Decisions = UNDECIDED, mode: Mode = "plan", blank: tuple[str, ...] = ()
     ) -> Run:
         def inspect(run: Run) -> None:
             if undeclared := [host for host in blank if host not in run.surveyor.lost]:
-                error = ReprovisionedError(undeclared[0], expected="etcd", found="no etcd", advice="Install it.")
+                kind = IdleHostError if self.has_data else ReprovisionedError
+                error = kind(undeclared[0], expected="etcd", found="no etcd", advice="Install it.")
+                error.has_no_definition = True
+                error.attempts = {**survey(*hosts), error.host: error}
                 error.host_remedy = error.advice
                 if self.are_settings_unknown:
                     error.question = Launching(settings={"name": f"of-{error.host}"})
@@ -207,6 +212,23 @@ def test_a_reinstalled_host_is_asked_for_with_the_others_and_remembered(cluster:
     assert (resumed.acts, resumed.marker) == (True, first.marker)
     inspection.record_verdict(resumed)
     assert [e.record.decisions for e in resumed.journal.entries() if isinstance(e.record, VerdictGiven)] == [lost.flags]
+
+
+@pytest.mark.parametrize("is_ahead", [False, True])
+def test_a_retired_host_can_be_lost_and_its_data_counts(cluster: FakeCluster, is_ahead: bool) -> None:
+    cluster.has_data = True
+    copies = (NearbyData("/old/member", data(1), extra=ExtraWrites(7)),) * is_ahead
+    others = (HostWithoutMember(name(1), "no unit", "", folders=("/old/member",), left_behind=copies), emptied(2))
+    with pytest.raises(inspection.UnansweredError) as raised:
+        cluster.examine(leaderless(0), *others, blank=names(1))
+    assert f"--lost {name(1)}" in raised.value.advice
+    assert ("7 writes" in raised.value.advice) == is_ahead
+    assert "\n  requorum" not in raised.value.advice, "a command to paste would give up a member that is only unknown"
+
+    first = cluster.examine(leaderless(0), *others, blank=names(1), flags=Decisions(lost=names(1)))
+    assert first.acts
+    assert ("7 writes" in str(first.current_diagnosis.loss)) == is_ahead
+    assert cluster.examine(marked(leaderless(0), first.marker), *others, blank=names(1)).acts
 
 
 def test_lost_is_not_offered_in_place_of_a_question_about_settings(cluster: FakeCluster) -> None:

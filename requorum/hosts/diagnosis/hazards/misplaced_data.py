@@ -24,6 +24,7 @@ from requorum.hosts.diagnosis.wording import salvage_command
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import SECONDS, NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
+from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
 
@@ -283,7 +284,7 @@ def describe_uninspected(
     return "\n".join(described)
 
 
-def describe_unused_copies(facts: HostFacts) -> str:
+def describe_unused_copies(facts: HostFacts | HostWithoutMember) -> str:
     """Return what a statement of loss says about a host's `left_behind`."""
     extra = " ".join(describe_extra_writes(copy, with_keys=True) for copy in facts.left_behind)
     return f"{facts.name}: {extra} The cluster will not have them. The files are kept."

@@ -20,7 +20,7 @@ from requorum.hosts.diagnosis.unreachable import Survey, addresses_of_host, is_d
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
-from requorum.hosts.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
+from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
 from requorum.run.loss import NO_LOSS, SINCE_FORCED, Loss
 from requorum.run.unknown import UnreachableHost
@@ -141,12 +141,16 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
         return loss
     uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
     loss = replace(loss, uninspected=tuple(uninspected))
+    unidentified = [facts for facts in survey.values() if isinstance(facts, HostWithoutMember)]
+    leftovers = [describe_unused_copies(facts) for facts in unidentified if facts.left_behind]
+    if leftovers and loss.extent == "none":
+        loss = replace(loss, extent="unknown")
     if not loss.why_none:
-        return loss
+        return replace(loss, notes=lines(loss.notes, *leftovers)) if leftovers else loss
     reached = reached_hosts(survey)
     gone = [facts.name for facts in reached if not has_history(facts) and not facts.db_only_revision]
     gone += emptied_hosts(survey)
-    unused_copies = [describe_unused_copies(facts) for facts in reached if facts.left_behind]
+    unused_copies = [describe_unused_copies(facts) for facts in reached if facts.left_behind] + leftovers
     blank_voters = find_blank_voters(reached)
     # A committed write was on a majority. If only one member has forgotten it, the data of another would have shown it.
     lacks_second_copy = uninspected or gone or len(blank_voters) > 1

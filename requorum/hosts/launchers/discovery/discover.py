@@ -24,6 +24,7 @@ from requorum.hosts.launchers.facts import (
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import (
     DiscoveryError,
+    Traces,
     UnreadFileError,
     advise_commands,
     unknown_launcher,
@@ -92,6 +93,16 @@ def discover(
     clues = launchers.Clues(unit, given, tuple(filter(None, map(launcher_of, observed))))
     found = _read(name, remote, discovery.command(clues.named_unit), discovery.parse)
     found = replace(found, peer_projects=tuple(peers))
+    try:
+        return _identify(name, remote, found, clues, observed)
+    except DiscoveryError as error:
+        error.traces = Traces(tuple(found.processes), (*found.data, *found.volume_data))
+        raise
+
+
+def _identify(
+    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+) -> Deployment:
     _refuse(_check_definitions(name, remote, found, clues.named_unit))
     deployment = _find_deployment(name, remote, found, clues, observed)
     conf = deployment.conf

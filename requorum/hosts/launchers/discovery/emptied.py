@@ -14,7 +14,7 @@ from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.without_member import EmptiedHost
 from requorum.hosts.launchers.discovery.discover import Hints, discover
 from requorum.hosts.launchers.discovery.emptied_facts import STEPS_FILE, search_data
-from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, Traces
 from requorum.hosts.launchers.facts.resolve import Deployment
 from requorum.inventory.model import Launching
 from requorum.remote import Remote, harmless
@@ -87,4 +87,8 @@ def discover_unless_emptied(
             if error.unknown:
                 suggestions = {**answer.settings, **error.unknown.suggestions}
     unknown = replace(unknown, suggestions=suggestions, reason=search.doubt)
-    raise unknown.as_error(name, is_blank=question.is_blank, stop_command=question.stop_command)
+    shorter = unknown.as_error(name, is_blank=question.is_blank, stop_command=question.stop_command)
+    shorter.traces = Traces((), search.data)
+    shorter.companions = question.companions
+    shorter.other_clusters = question.other_clusters
+    raise shorter

@@ -44,6 +44,15 @@ class UnknownSettings:
         return error
 
 
+@dataclass(frozen=True)
+class Traces:
+    """What a host shows of etcd, whether or not its member can be identified."""
+
+    processes: tuple[int, ...]
+    data: tuple[str, ...]
+    """The `member` directories."""
+
+
 class CommandsAdvice(str):
     """A remedy that asks for the start and stop commands."""
 
@@ -70,6 +79,10 @@ class DiscoveryError(Exception):
         self.other_clusters: Mapping[str, str] = {}
         """The data directory of each unit that runs another application's etcd."""
         self.unknown: UnknownSettings | None = None
+        self.traces: Traces | None = None
+        """None if discovery has failed before it saw them."""
+        self.has_no_definition = False
+        """Nothing on the host defines a member any more, as after the host was retired."""
         self.commands_advice = problem.remedy if isinstance(problem.remedy, CommandsAdvice) else None
 
     @property

@@ -536,7 +536,9 @@ def _as_error(problem: Problem, *without_host: str, is_blank: bool) -> Discovery
     """Return the error for a problem. The advice `without_host` is added only if the host has no data."""
     problem = replace(problem, evidence=Evidence.MISSING_DATA if is_blank else None)
     offered = problem.offering(Decisions(lost=(problem.host,)), *without_host)
-    return DiscoveryError(offered, is_blank=is_blank, host_remedy=problem.remedy)
+    error = DiscoveryError(offered, is_blank=is_blank, host_remedy=problem.remedy)
+    error.has_no_definition = True
+    return error
 
 
 def _without_manifest(host: str, found: Discovered) -> DiscoveryError:

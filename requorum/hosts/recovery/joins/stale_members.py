@@ -41,7 +41,7 @@ from requorum.hosts.survey.comparisons.hashes import (
 )
 from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
 from requorum.hosts.survey.member_data import fetched_store
-from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
+from requorum.hosts.survey.surveyor import IdleHostError, Surveyor, foreign_urls
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.connection import connect
@@ -157,7 +157,7 @@ def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequ
     so_far = (sign for at, one in probes.items() if at <= began or one.done() for sign in one.result())
     signs = list(dict.fromkeys((*so_far, *brief)))
     returned = (name for name, dialler in diallers.items() if dialler.has_returned)
-    return signs or [f"{name} has responded to SSH." for name in returned if not _is_reprovisioned(name, run.surveyor)]
+    return signs or [f"{name} has responded to SSH." for name in returned if not _has_no_member(name, run.surveyor)]
 
 
 def check_quorum_still_lost(cluster: Cluster, *signs: str) -> list[Problem]:
@@ -319,15 +319,18 @@ def _probe_ssh(host: EtcdHost, surveyor: Surveyor, dialler: Dialler | None) -> l
         if not failure.alive:
             return []
         sign = f"{host.name} {failure.responder} SSH: {failure.reason}"  # a login may take longer than the probe allows
-    return [] if host.lost and _is_reprovisioned(host.name, surveyor) else [sign]
+    return [] if host.lost and _has_no_member(host.name, surveyor) else [sign]
 
 
-def _is_reprovisioned(name: str, surveyor: Surveyor) -> bool:
-    """Return whether the host is up but has no trace of the cluster. Any other error may come from a host that is booting."""
+def _has_no_member(name: str, surveyor: Surveyor) -> bool:
+    """Return whether the host is up, and has neither a known member nor an etcd process.
+
+    Any other error may come from a host that is booting.
+    """
     try:
         surveyor.one(name)
     except RemoteError as error:
-        return isinstance(error, ReprovisionedError)
+        return isinstance(error, IdleHostError)
     return False
 
 

@@ -11,7 +11,8 @@ import pytest
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.log import Entry
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.survey.nearby import read_nearby_data
+from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
 from tests.unit.builders import conf, emptied, healthy, machine, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries
 from tests.unit.hosts.facts.samples import Sample
@@ -66,6 +67,14 @@ def test_an_emptied_host_is_ahead_of_a_quorum_that_lags(tmp_path: Path) -> None:
     [found] = read(empty_host(), copy, serving(tmp_path / "own", ENTRIES[:166], 150)).left_behind
     assert (found.data.db, found.extra.count, found.extra.has_diverged) == (None, 10, False)
     assert (found.extra.keys[0], len(found.extra.keys) + found.extra.more_keys) == ("/late/30", 10)
+
+
+@pytest.mark.parametrize(("member_end", "counts"), [(166, [10]), (176, [])])
+def test_the_data_of_a_retired_host_is_compared_with_the_members(tmp_path: Path, member_end, counts) -> None:
+    host = HostWithoutMember(name(1), "", "", folders=(write_member(tmp_path / "member", ENTRIES),))
+    member = serving(tmp_path / "own", ENTRIES[:member_end], member_end - 16)
+    found = read_leftover_data(dict.fromkeys((name(0), name(1)), LocalShell()), host, [member])
+    assert [copy.extra.count for copy in found.left_behind] == counts
 
 
 def test_a_member_whose_disk_is_missing_does_not_spoil_the_count(tmp_path: Path) -> None:

@@ -132,9 +132,17 @@ def test_reprovisioned_host_counts_as_lost_if_declared_lost() -> None:
     assert f"{CONF}, which does not exist" in found.reason
     with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or name it with `--lost`"):
         Surveyor(remotes, "/backup").all()  # type: ignore[arg-type]
-    data_there = {name(2): Reprovisioned("data=/var/lib/etcd/member\n")}
+
+
+def test_host_with_data_counts_as_lost_only_if_declared_lost_and_idle() -> None:
+    remotes = {name(2): Reprovisioned("data=/var/lib/etcd/member\n")}
     with pytest.raises(UnexpectedOutputError, match="etcd data in /var/lib/etcd/member"):
-        Surveyor(data_there, "/backup", lost=lost).all()  # type: ignore[arg-type]
+        Surveyor(remotes, "/backup").all()
+    lost = frozenset({name(2)})
+    assert Surveyor(remotes, "/backup", lost=lost).one_or_unreachable(name(2)).folders == ("/var/lib/etcd/member",)
+    remotes[name(2)].more += "process=7 /system.slice/etcd.service\n"
+    with pytest.raises(UnexpectedOutputError):
+        Surveyor(remotes, "/backup", lost=lost).one_or_unreachable(name(2))
 
 
 @pytest.mark.parametrize("fact", ["process", "mark", "lock", "machine"])
