@@ -7,12 +7,14 @@ import pty
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from lab import Lab
 from lab.binaries import unpack_debian
+from requorum.audit.journal.records import MemberMeasured, PerformanceFinding, PerformanceMeasured
 from requorum.cli.metrics import GAUGES, render_metrics
 from requorum.common.times import parse_time
 from requorum.plugin.fleet.entries import Entry, Findings
@@ -29,14 +31,17 @@ def promtool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     shutil.rmtree(work)
 
 
-def assert_complete_and_valid(promtool: str, text: str) -> None:
-    assert text.count("# TYPE") == len(GAUGES)
+def assert_complete_and_valid(promtool: str, text: str, may_lack: tuple[str, ...] = ()) -> None:
+    assert [name for name in GAUGES if f"# TYPE requorum_{name} " not in text and name not in may_lack] == []
     done = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
 def test_promtool_accepts_the_metrics_of_a_fleet(promtool: str) -> None:
     status = ClusterStatus("healthy", 1, 20480, 2 << 30, certificate_expires_at=2 * 10**9, backup_taken_at=10**9)
+    member = MemberMeasured("m0", 0.01, (500,), period_seconds=60, round_trip_seconds=0.001, bytes_in_use=16384)
+    finding = PerformanceFinding("warning", "disk-slow", "m0", "", "")
+    status = replace(status, performance=PerformanceMeasured((member,), (finding,)))
     entries = [Entry(name, exit=0, findings=Findings(status)) for name in ("prod", "test")]
     assert_complete_and_valid(promtool, render_metrics([*entries, Entry('a "wrong"\\\npäth', exit=4)], 1.5e9))
 
@@ -70,7 +75,7 @@ def test_a_script_follows_an_outage(labs: Callable[..., Lab], tmp_path: Path, pr
 
     [healthy] = document_of(tmp_path, check, 0)["clusters"]
     assert healthy["backup_taken_at"] == saved["manifest"]["taken_at"]
-    assert_complete_and_valid(promtool, metrics.read_text())
+    assert_complete_and_valid(promtool, metrics.read_text(), may_lack=("finding",))
     found = {name.partition("{")[0]: value for name, value in samples(metrics).items()}
     assert (found["check_success"], found["failures_tolerated"]) == (1, 1)
     assert found["quota_used_ratio"] == healthy["database_bytes"] / (8 << 30)
