@@ -61,6 +61,18 @@ STARTS_PROGRAMS = (
 )
 """These tests spend their time in bash, sshd, Chromium or another Python. They are `always` rather than `quick`."""
 
+SLOWEST = (
+    "tests/unit/compat/test_released_annotations.py",
+    "tests/unit/etcd/test_fuzz.py",
+    "tests/unit/hosts/diagnosis/generated/test_outside_causes.py",
+    "tests/unit/hosts/diagnosis/generated/test_running_members.py",
+    "tests/unit/hosts/diagnosis/test_small_scope.py",
+    "tests/unit/offline/backups/test_s3_faults.py",
+    "tests/unit/offline/salvage/test_inputs.py",
+    "tests/unit/project/test_architecture.py",
+)
+"""These tests would make plain `tox` too long, so they are `always`. The safeguards stay `quick`, however slow."""
+
 DEPENDS_ON_PYTHON = (
     "tests/unit/plugin/test_lazy_imports.py",
     "tests/unit/cli/test_cli.py",
@@ -122,6 +134,9 @@ def mark_tiers(tests: Tests) -> None:
             test.add_marker(pytest.mark.pythons)
         elif test.nodeid.startswith(STARTS_PROGRAMS):
             test.add_marker(pytest.mark.always)
+        elif test.nodeid.startswith(SLOWEST):
+            test.add_marker(pytest.mark.always)
+            test.add_marker(pytest.mark.slow)
         elif test.nodeid.startswith("tests/unit/"):
             test.add_marker(pytest.mark.quick)
         elif test.nodeid.startswith("tests/"):

@@ -47,7 +47,7 @@ def collect(files: Sequence[str], use: Callable[[Suite], None], *, with_hypothes
     hypothesis.settings.register_profile("mutants", phases=[hypothesis.Phase.explicit, hypothesis.Phase.generate])
     hypothesis.settings.load_profile("mutants")
     suite = Suite(use)
-    markers = "quick" if with_hypothesis else "quick and not hypothesis"
+    markers = "quick or slow" if with_hypothesis else "(quick or slow) and not hypothesis"
     status = pytest.main([*_OPTIONS, "-m", markers, *files], plugins=[suite])
     # A failed test is no error of the collection. `use` has already seen it.
     if status not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.NO_TESTS_COLLECTED):

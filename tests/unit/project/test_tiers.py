@@ -141,5 +141,5 @@ def test_ci_chooses_from_all_groups() -> None:
 
 
 def test_the_listed_files_exist() -> None:
-    for pattern in (*tiers.STARTS_PROGRAMS, *tiers.DEPENDS_ON_PYTHON, *tiers.SECONDS_PER_TEST):
+    for pattern in (*tiers.STARTS_PROGRAMS, *tiers.SLOWEST, *tiers.DEPENDS_ON_PYTHON, *tiers.SECONDS_PER_TEST):
         assert list(PROJECT.glob(pattern)), pattern
