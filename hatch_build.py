@@ -6,7 +6,7 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-BUNDLED = ("runbook", "checks", "inventories", "docs", "conftest.py", "pytest.ini", "README.md")
+BUNDLED = ("runbook", "checks", "inventories", "docs", "conftest.py", "pytest.ini")
 
 
 class Bundle(BuildHookInterface):

@@ -69,7 +69,8 @@ def describe(name: str) -> dict[str, Any]:
     """Return the texts of a subcommand's help, as the arguments of argparse's `add_parser`."""
     summary, details, examples = _HELP[name].split("\n\n")
     usage = f"%(prog)s -i {'FILE|DIR ...' if name == 'check' else 'FILE'} [options] [-- PYTEST OPTIONS]"
-    return {"help": summary, "usage": usage, "description": details, "epilog": f"examples:\n{examples}"}
+    epilog = f"examples:\n{examples}\nThere are more options. See {bundle.shown('docs/reference/commands.md')}"
+    return {"help": summary, "usage": usage, "description": details, "epilog": epilog}
 
 
 def add_arguments(parser: Parser, name: str) -> None:

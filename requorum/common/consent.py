@@ -32,7 +32,7 @@ class Needs:
 
 
 class LossKind(Enum):
-    """The table of consent. docs/reference/commands.md has a copy."""
+    """The table of consent. docs/reference/commands.md says for which rows the inventory's keys are enough."""
 
     OTHER_HISTORY = Needs("Writes that only another history on hosts has", flags_or_keys=_BOTH)
     # Released versions have not asked for `--accept-loss` here. The confirmation shows the loss.

@@ -44,7 +44,7 @@ _SURVIVOR = """
 _UNIT = "  # unit: etcd        # etcd's systemd service; needed only if a host has several"
 
 _BACKUP = """
-# Where configuration and data are backed up before any change. Each etcd host needs room for three times its data.
+# Where configuration and data are backed up before any change. Each etcd host needs room for twice its data.
 # backup:
 #   directory: /backup
 #   fetch: true       # also copy the backup to the control node"""

@@ -26,7 +26,7 @@ RENAME_CA_SETTINGS = (
 )
 """The command that replaces the deprecated CA settings. They also required client certificates, so it keeps that on."""
 
-RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *Renewing expired certificates*"
+RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *What you have to renew yourself*"
 """The page and heading that describe how to renew certificates."""
 NOT_YET_VALID = "certificate-not-yet-valid"
 _RENEW = f"Renew it. The commands are in {RENEWAL}."

@@ -520,7 +520,7 @@ SITUATIONS = (
     Situation(
         "timeouts", "Requests time out", ("request timed out", "context deadline exceeded"),
         "This is a consequence. A member may be down or overloaded, or the cluster may have lost quorum. The client may "
-        "also have the wrong endpoint or certificate. The plan examines the members.",
+        "also have the wrong endpoint or certificate. An alarm makes /health fail too. The plan examines the members.",
         _VERDICT,
         (
             "request timed out", "deadline exceeded", "DeadlineExceeded", "etcdserver: leader changed",

@@ -131,19 +131,21 @@ def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture
     with pytest.raises(SystemExit, match="0"):
         cli.main([name, "--help"])
     lines = capsys.readouterr().out.splitlines()
-    assert len(lines) <= (44 if name == "recover" else 40)  # It also has the exit codes.
+    assert len(lines) <= (52 if name == "recover" else 42)  # It also has the exit codes and every decision.
     examples = [line for line in lines if line.startswith(f"  requorum {name} ")]
     assert examples
     for example in examples:
         build_parser().parse_args(shlex.split(example.partition(" -- ")[0].partition(" > ")[0], comments=True)[1:])
 
 
-def test_the_help_of_recover_has_the_exit_codes_and_break_lock(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_help_of_recover_has_the_exit_codes_and_every_decision(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit, match="0"):
         cli.main(["recover", "--help"])
     text = capsys.readouterr().out
     assert "6 refused" in text
-    assert "--break-lock" in text
+    for flag in ("--break-lock", "--fence", "--accept-failover", "--accept-no-auth", "--accept-difference"):
+        assert flag in text
+    assert "commands.md" in text
 
 
 def test_the_version_needs_no_slow_import() -> None:

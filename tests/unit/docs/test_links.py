@@ -7,7 +7,9 @@ from pathlib import Path
 
 from tests.unit.docs.sources import PROJECT, SOURCE
 
-PAGES = sorted([*PROJECT.glob("*.md"), *PROJECT.glob("docs/**/*.md"), *PROJECT.glob("examples/*.md")])
+PAGES = sorted(
+    [*PROJECT.glob("*.md"), *PROJECT.glob("docs/**/*.md"), *PROJECT.glob("examples/*.md"), PROJECT / "tests/README.md"]
+)
 
 
 def anchors(page: Path) -> set[str]:
@@ -23,6 +25,19 @@ def test_links_between_pages_resolve() -> None:
             if not target.exists() or (anchor and anchor not in anchors(target)):
                 broken.append(f"{page.name}: {file}#{anchor}")
     assert broken == []
+
+
+def test_the_pages_in_the_wheel_link_only_to_files_in_it() -> None:
+    bundled = re.findall(r'"([^"]+)"', re.search(r"BUNDLED = .*", (PROJECT / "hatch_build.py").read_text())[0])
+    for page in (*PROJECT.glob("docs/**/*.md"), PROJECT / "runbook/README.md"):
+        for file in re.findall(r"\]\((?!https?:)([^)# ]+)", page.read_text(encoding="utf-8")):
+            assert (page.parent / file).resolve().relative_to(PROJECT).parts[0] in bundled, f"{page.name}: {file}"
+
+
+def test_the_problem_codes_of_each_section_are_in_order() -> None:
+    for section in (PROJECT / "docs/reference/problems.md").read_text(encoding="utf-8").split("\n## "):
+        codes = re.findall(r"(?m)^### (.+)", section)
+        assert codes == sorted(codes)
 
 
 def test_the_paths_in_the_guide_for_contributors_exist() -> None:

@@ -6,6 +6,7 @@ To regenerate its tables: python -m tests.unit.docs.test_step_table
 from __future__ import annotations
 
 import ast
+import inspect
 import re
 import sys
 from pathlib import Path
@@ -22,25 +23,25 @@ WHEN = {
 }
 
 
-def table(directory: str) -> str:
+def runbook_table() -> str:
     """Site steps refer to the names and situations of the steps for hosts. The other deployments take no site steps."""
-    if directory not in ("runbook", "checks"):
-        rows = [f"| {step.number} | {step.title} |\n" for step in steps_of(directory)]
-        return "".join(["| Number | Title |\n", "|---|---|\n", *rows])
-    names = names_of(directory)
-    rows = [
-        f"| {step.number} | `{names[step.number]}` | {step.title} | {WHEN[step.when]} |\n"
-        for step in steps_of(directory)
-    ]
-    return "".join(["| Number | Name | Title | When |\n", "|---|---|---|---|\n", *rows])
+    names = names_of("runbook")
+    rows = [f"| {step.number} | `{names[step.number]}` | {WHEN[step.when]} |\n" for step in steps_of("runbook")]
+    return "".join(["| Number | Name | When |\n", "|---|---|---|\n", *rows])
+
+
+def checks_table() -> str:
+    names = names_of("checks")
+    rows = [f"| {step.number} | `{names[step.number]}` | {step.title} |\n" for step in steps_of("checks")]
+    return "".join(["| Number | Name | Title |\n", "|---|---|---|\n", *rows])
 
 
 def regenerated_page() -> str:
-    tables = [table(directory) for directory in DIRECTORIES]
+    tables = [runbook_table(), checks_table()]
     page = re.sub(
         r"^\| Number \|.*\n(?:\|.*\n)*", lambda _: tables.pop(0), PAGE.read_text(encoding="utf-8"), flags=re.M
     )
-    assert not tables, "The page needs one table for each directory."
+    assert not tables, "The page needs both tables."
     return page
 
 
@@ -48,9 +49,10 @@ def test_the_page_is_up_to_date() -> None:
     assert PAGE.read_text(encoding="utf-8") == regenerated_page(), __doc__
 
 
-def test_the_page_explains_every_role() -> None:
-    explained = re.findall(r"`([A-Z0-9_]+)`", PAGE.read_text(encoding="utf-8"))
-    assert {role.name for role in api.Role} - set(explained) == set()
+def test_every_role_is_explained_on_the_page_or_by_its_docstring() -> None:
+    listed = set(re.findall(r"`([A-Z0-9_]+)`", PAGE.read_text(encoding="utf-8").partition("\n## Hosts")[2]))
+    with_docstring = set(re.findall(r'(?m)^    ([A-Z0-9_]+) = .*\n    """', inspect.getsource(api.Role)))
+    assert listed | with_docstring == {role.name for role in api.Role}
 
 
 @pytest.mark.parametrize("directory", DIRECTORIES)

@@ -11,7 +11,7 @@ from pathlib import Path
 from requorum.offline.logs.situations import SITUATIONS
 
 PAGE = Path(__file__).parents[3] / "docs/guides/outage.md"
-HEADER = "| Message | Likely situation | Run |\n|---|---|---|\n"
+HEADER = "| Message | Likely situation |\n|---|---|\n"
 
 
 def updated_page() -> str:
@@ -25,9 +25,7 @@ def updated_page() -> str:
             "#read-the-verdict"
         ):  # That section follows anyway, and is about no one fault.
             title = f"[{title}]({situation.page.removeprefix('outage.md')})"
-        subcommand = situation.command.split()[1]
-        rows.append(f"| {examples} | {title} | `{subcommand}` |\n")
-    rows.append("| Any other error | The plan looks for the cause | `plan` |\n")
+        rows.append(f"| {examples} | {title} |\n")
     before, after = re.split(rf"{re.escape(HEADER)}(?:\|.*\n)*", PAGE.read_text(encoding="utf-8"))
     return before + HEADER + "".join(rows) + after
 
@@ -36,8 +34,10 @@ def test_the_table_is_current() -> None:
     assert PAGE.read_text(encoding="utf-8") == updated_page(), __doc__
 
 
-def test_the_case_with_a_deadline_comes_first() -> None:
-    assert "30 seconds" in PAGE.read_text(encoding="utf-8").split("\n\n")[1]
+def test_the_guide_begins_with_the_four_commands_and_the_case_with_a_deadline() -> None:
+    beginning = "\n".join(PAGE.read_text(encoding="utf-8").splitlines()[:20])
+    assert re.findall(r"(?m)^requorum (\w+)", beginning) == ["init", "plan", "recover", "check"]
+    assert "files were deleted under a running etcd" in beginning
     assert SITUATIONS[0].name == "files-deleted"
 
 
