@@ -34,6 +34,11 @@ def test_the_inventory_can_ask_for_all(run, fetch):
     assert not is_redundant(run, name(1), "data")
 
 
+def test_a_copy_that_the_approved_plan_fetches_is_fetched(run):
+    run.approved_changes = frozenset({f"fetch /backup/etcd-data-<recovery> to backup/{name(0)}-data.tar.gz"})
+    assert [is_redundant(run, name(number), "data") for number in (0, 1)] == [False, True]
+
+
 def test_all_are_fetched_if_writes_may_be_discarded(run):
     run.decide(Decisions(accept_loss=True))
     assert not is_redundant(run, name(0), "data")
