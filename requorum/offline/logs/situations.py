@@ -501,7 +501,7 @@ SITUATIONS = (
             "lost TCP streaming connection", "lost the TCP streaming connection", "sending buffer is full",
             "failed to get version", "failed hash kv request", *_each_with(("failed to read", "failed to write"), "on stream"),
         ),
-        ended_by=_PEER_SETTLED, repeats=5,
+        ended_by=(*_READY, *_PEER_SETTLED), repeats=5,
     ),
     Situation(
         "slow", "The disk or network is slow", ("apply request took too long",),

@@ -179,6 +179,7 @@ def test_a_peer_that_has_restarted_is_no_failed_join() -> None:
         b"ERROR: Error communicating with DCS\nINFO: no action. I am (a), the leader with the lock",
         HEALTHY_START + b"apply request took too long\n" * 3,
         b"request cluster ID mismatch\npeer 37 became active",
+        b"health check for peer 37 could not connect\n" * 9 + b"ready to serve client requests",
         b"x509: certificate has expired\nestablished TCP streaming connection with remote peer",
         b"tls: bad certificate\nremoved remote peer",
         b"reconfigure breaks active quorum\nremoved peer 37",
