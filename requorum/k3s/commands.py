@@ -167,6 +167,7 @@ class Instructions:
         version = f" ({target.version})" if target.version else ""
         purpose = lines(
             f"Restore {self.work.snapshot} on {target.name}{version}.",
+            f"The reset prints nothing until it ends. Its log is {log}.",
             "The token fits the snapshot." if self.work.token else "",
             "The other servers' data is moved aside first, so that the old cluster cannot come back." if others else "",
             f"When every server is back, restart {settings.distribution.program}-agent on the agents.",
@@ -428,9 +429,12 @@ def _define_reset(server: Server, upload: str, log: str) -> list[str]:
 def _run_reset(log: str) -> list[str]:
     """Return the commands that run and remove that unit, and fail unless the restore has succeeded."""
     log = shlex.quote(log)
+    # Ctrl-C or a lost terminal ends only systemctl, so the trap ends the reset.
+    cleanup = f"systemctl stop {_RESET_UNIT}; rm {_RESET_UNIT_FILE}; systemctl daemon-reload"
     return [
         f": > {log}",
-        f"{{ systemctl start {_RESET_UNIT}; rm {_RESET_UNIT_FILE}; systemctl daemon-reload; tail -n 3 {log}; }}",
+        f"(trap '{cleanup}' EXIT; systemctl start {_RESET_UNIT} || true)",
+        f"tail -n 3 {log}",
         # An interrupted reset exits with 0 too.
         f"grep -qF {shlex.quote(RESET_DONE)} {log}",
     ]

@@ -302,3 +302,21 @@ systemctl() {{
     assert "server: https://192.0.2.1:6443" in (root / "config.yaml.d/zz-requorum-server.yaml").read_text()
     servers.recover()
     assert bool(servers.run.work.snapshot) != has_succeeded
+
+
+def test_an_interrupt_stops_the_reset(servers_in):
+    flags = Decisions(lost=("etcd-1", "etcd-2"))
+    servers = servers_in(stopped(), UNREACHABLE, UNREACHABLE, restore=CURRENT, flags=flags)
+    servers.recover()
+    functions = f"""sha256sum() {{ cat; }}
+systemctl() {{
+    echo "$*" >> {servers.directory}/calls
+    case $* in
+        cat*) cat {servers.root("etcd-0")}/k3s.service ;;
+        "start requorum-reset.service") kill -HUP $BASHPID ;;
+    esac
+}}"""
+    assert servers.paste("etcd-0", functions) != 0
+    calls = (servers.directory / "calls").read_text().splitlines()
+    assert calls[-3:] == ["start requorum-reset.service", "stop requorum-reset.service", "daemon-reload"]
+    assert not (servers.directory / "requorum-reset.service").exists()
