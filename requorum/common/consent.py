@@ -44,7 +44,7 @@ class LossKind(Enum):
     UNVERIFIED_VOTER = Needs("Writes of an added member that may have started after all", flags_or_keys=_BOTH)
     DIVERGED_MEMBER = Needs("Writes of a member that differs from those that stay", flags_or_keys=_ACCEPT_LOSS)
     DAMAGED_MEMBER = Needs(
-        "Readable writes that only a damaged member on a host has", flags=_ACCEPT_LOSS, or_remembered=True
+        "Readable writes that only a damaged or retired member on a host has", flags=_ACCEPT_LOSS, or_remembered=True
     )
     UNREADABLE_DATA = Needs("Unreadable data that may have the only copy of a write", flags=_BOTH)
     MISPLACED_DATA = Needs("Data outside the data directory", flags=_BOTH)

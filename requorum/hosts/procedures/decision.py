@@ -42,7 +42,9 @@ def give_verdict(run: Run) -> HostDiagnosis:
     found = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
     for procedure in procedures:
         found = procedure.knowing(found).diagnose(found)
-    found = replace(found, possible_loss=with_missing_evidence(found.possible_loss, run.survey, found.unknown_members))
+    restored_revision = found.snapshot.revision if found.snapshot else 0
+    loss = with_missing_evidence(found.possible_loss, run.survey, found.unknown_members, restored_revision)
+    found = replace(found, possible_loss=loss)
     return add_client_hosts(run.inventory, run.with_diagnosis(found).survey, run.client_hosts, found)
 
 

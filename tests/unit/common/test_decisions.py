@@ -226,8 +226,16 @@ def test_a_retired_host_can_be_lost_and_its_data_counts(cluster: FakeCluster, is
     assert "\n  requorum" not in raised.value.advice, "a command to paste would give up a member that is only unknown"
 
     first = cluster.examine(leaderless(0), *others, blank=names(1), flags=Decisions(lost=names(1)))
-    assert first.acts
+    assert first.acts != is_ahead
+    if is_ahead:
+        [problem] = [one for one in first.current_diagnosis.problems if one.code == "damaged-member-ahead"]
+        assert problem.decisions == UNDECIDED
+        assert "salvage COPY" in problem.remedy
+        flags = Decisions(lost=names(1), accept_loss=True)
+        first = cluster.examine(leaderless(0), *others, blank=names(1), flags=flags)
+        assert first.acts
     assert ("7 writes" in str(first.current_diagnosis.loss)) == is_ahead
+    assert (first.current_diagnosis.possible_loss.extent == "some") == is_ahead
     assert cluster.examine(marked(leaderless(0), first.marker), *others, blank=names(1)).acts
 
 

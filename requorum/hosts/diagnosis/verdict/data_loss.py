@@ -14,13 +14,14 @@ from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_unused_copies
 from requorum.hosts.diagnosis.hazards.other_recoveries import forced_data_unavailable
+from requorum.hosts.diagnosis.hazards.retired_hosts import list_leftovers, list_newer_copies
 from requorum.hosts.diagnosis.lineage import is_half_forced, removals
 from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.hosts.diagnosis.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
-from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember, describe_lost, emptied_hosts
+from requorum.hosts.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
 from requorum.run.loss import NO_LOSS, SINCE_FORCED, Loss
 from requorum.run.unknown import UnreachableHost
@@ -131,20 +132,22 @@ def loss_with_quorum(
     return NO_LOSS
 
 
-def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = ()) -> Loss:
+def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = (), restored_revision: int = 0) -> Loss:
     """Return the loss, but never as "None" unless every host has shown that.
 
     Args:
         hostless: The names of failed members whose hosts are not in the inventory.
+        restored_revision: The revision of the snapshot that is to be restored, if there is one.
     """
     if not loss:
         return loss
     uninspected = [*(name for name, facts in survey.items() if not _is_inspected(facts)), *hostless]
     loss = replace(loss, uninspected=tuple(uninspected))
-    unidentified = [facts for facts in survey.values() if isinstance(facts, HostWithoutMember)]
-    leftovers = [describe_unused_copies(facts) for facts in unidentified if facts.left_behind]
-    if leftovers and loss.extent == "none":
-        loss = replace(loss, extent="unknown")
+    retired = list_leftovers(survey, restored_revision)
+    leftovers = [describe_unused_copies(facts) for facts in retired]
+    if retired and loss.extent in ("none", "unknown"):
+        is_counted = not loss.why_none and any(list_newer_copies(facts, survey) for facts in retired)
+        loss = replace(loss, extent="some" if is_counted else "unknown")
     if not loss.why_none:
         return replace(loss, notes=lines(loss.notes, *leftovers)) if leftovers else loss
     reached = reached_hosts(survey)

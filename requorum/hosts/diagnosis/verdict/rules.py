@@ -27,6 +27,7 @@ from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
 from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data, other_recoveries
+from requorum.hosts.diagnosis.hazards.retired_hosts import find_retired_hosts_ahead
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.lineage import fenced_without_marker, find_stale_members
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm, nospace_remedy
@@ -471,6 +472,7 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     evidence = Evidence.DAMAGED_DATA if damaged else Evidence.MISSING_DATA
     return [
         *_find_misplaced_data(hosts, hosts.not_stale),
+        *find_retired_hosts_ahead(hosts.inventory, hosts.survey, final_revision=None),
         Problem("no-usable-data", "", summary, evidence=evidence).offering(REBUILD, remedy),
         *connection_problems(hosts.survey),
     ]
@@ -492,6 +494,13 @@ def data_in_wrong_place(outage: Outage) -> list[Problem]:
     # A host without a listed voter may have had a member that joined after the newest WAL ends.
     others = [facts for facts in reached_hosts(outage.survey) if facts.name not in voter_hosts]
     return _find_misplaced_data(outage.hosts, [*outage.emptied, *others], revision)
+
+
+def retired_host_ahead(outage: Outage) -> list[Problem]:
+    """Refuse to continue without the readable writes of a lost host, until the operator has chosen."""
+    revision = max(candidate.revision for candidate in outage.hosts.candidates)
+    final_revision = revision if outage.has_every_commit else None
+    return find_retired_hosts_ahead(outage.hosts.inventory, outage.survey, final_revision=final_revision)
 
 
 def voter_may_be_running(outage: Outage) -> list[Problem]:
@@ -703,6 +712,7 @@ WITHOUT_QUORUM: Sequence[Rule[Hosts]] = (
 BEFORE_FORCE: Sequence[Rule[Outage]] = (
     damaged_data,
     data_in_wrong_place,
+    retired_host_ahead,
     voter_may_be_running,
     unlisted_host_unreachable,
     uncommitted_voter_may_be_running,
