@@ -126,7 +126,9 @@ def add_performance(
         return diagnosis
     run.journal.add(performance.as_record())
     slow = performance.speed.failures
-    diagnosis = _without_symptoms(diagnosis.with_plan(performance), slow)
+    # Beside a member that is too slow, one that is slow only now and then may stop serving too.
+    causes = performance.speed.having("failure", "warning") if slow else []
+    diagnosis = _without_symptoms(diagnosis.with_plan(performance), causes)
     if slow and diagnosis.verdict is Verdict.HEALTHY:
         meaning = "The cluster has quorum, but is too slow."
         diagnosis = replace(diagnosis, verdict=Verdict.DEGRADED, meaning=meaning, may_continue=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -21,6 +22,7 @@ from requorum.run.cluster_status import ClusterStatus
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.assessment import add_performance, measure_performance
 from requorum.run.performance.facts import parse_commits
+from requorum.run.performance.findings import Finding
 from requorum.run.verdict import Verdict
 from tests.unit.run.performance.fakes import FakeClock, member, print_metrics
 
@@ -234,6 +236,16 @@ def test_the_cause_replaces_only_its_own_symptoms(measure, new_run):
         ("disk-slow", "m2"),
     ]
     assert "m2: Restart it." not in diagnosis.advice
+
+
+@pytest.mark.parametrize(("sync", "codes"), [(3, ["disk-slow"]), (0.002, ["member-stopped"])])
+def test_a_warning_explains_a_symptom_only_beside_a_failure(measure, new_run, sync, codes):
+    performance = measure(second={"sync": sync})
+    warning = Finding("warning", Problem("disk-slow", "m3", "Its disk is slow."))
+    performance = replace(performance, speed=replace(performance.speed, all=(*performance.speed.all, warning)))
+    refused = Diagnosis(Verdict.DEGRADED, ()).refused([Problem("member-stopped", "m3", "The cause is unknown.")])
+    diagnosis = add_performance(new_run("plan"), refused, performance)
+    assert [problem.code for problem in diagnosis.problems] == codes
 
 
 def test_the_findings_reach_the_page_the_summary_and_the_metrics(measure, new_run):
