@@ -62,14 +62,29 @@ STARTS_PROGRAMS = (
 """These tests spend their time in bash, sshd, Chromium or another Python. They are `always` rather than `quick`."""
 
 SLOWEST = (
+    "tests/unit/audit/report/test_render.py",
+    "tests/unit/common/parsing/test_unit_file.py",
     "tests/unit/compat/test_released_annotations.py",
+    "tests/unit/etcd/test_bootstrap.py",
     "tests/unit/etcd/test_fuzz.py",
+    "tests/unit/etcd/test_restored.py",
+    "tests/unit/etcd/test_wal.py",
+    "tests/unit/etcd/test_wal_decode.py",
     "tests/unit/hosts/diagnosis/generated/test_outside_causes.py",
     "tests/unit/hosts/diagnosis/generated/test_running_members.py",
     "tests/unit/hosts/diagnosis/test_small_scope.py",
+    "tests/unit/hosts/facts/test_member_access.py",
+    "tests/unit/hosts/launchers/facts/test_by_process.py",
+    "tests/unit/hosts/launchers/facts/test_launchers.py",
+    "tests/unit/hosts/launchers/scripts/test_launcher_scripts.py",
+    "tests/unit/hosts/survey/test_abridged_wal.py",
+    "tests/unit/hosts/survey/test_startup.py",
+    "tests/unit/k3s/test_commands.py",
     "tests/unit/offline/backups/test_s3_faults.py",
     "tests/unit/offline/salvage/test_inputs.py",
     "tests/unit/project/test_architecture.py",
+    "tests/unit/run/snapshots/test_source.py",
+    "tests/unit/statefulset/test_login.py",
 )
 """These tests would make plain `tox` too long, so they are `always`. The safeguards stay `quick`, however slow."""
 
