@@ -58,9 +58,10 @@ def parse(output: str) -> Certificates:
 def _parse_file(line: str, link_targets: Mapping[str, str]) -> CertificateFile:
     """Parse a line of `print_tls_file`. Raises ValueError if it is malformed."""
     fields = line.split(" ")
-    if len(fields) != 4 or fields[0] not in _VARIABLES or not _ACCESS.fullmatch(fields[1]):
+    if len(fields) < 4 or fields[0] not in _VARIABLES or not _ACCESS.fullmatch(fields[1]):
         raise ValueError(f"expected the variable, access, path and content of a certificate file, found {line[:200]!r}")
-    variable, access, path, content = fields
+    variable, access, *path_words, content = fields
+    path = " ".join(path_words)
     try:
         pem = base64.b64decode(content, validate=True)
     except ValueError as error:
@@ -69,6 +70,9 @@ def _parse_file(line: str, link_targets: Mapping[str, str]) -> CertificateFile:
     # The longest form is `no,OWNER:GROUP/MODE,DIRECTORY`.
     state, _, cause = access.partition(",")
     owner_and_mode, _, closed_directory = cause.partition(",")
+    # The script has replaced the spaces in that directory. It is the beginning of the path, which still has them.
+    if path.replace(" ", "_").startswith(closed_directory):
+        closed_directory = path[: len(closed_directory)]
     return CertificateFile(
         setting=_VARIABLES[variable],
         path=path,

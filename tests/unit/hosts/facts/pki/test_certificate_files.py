@@ -45,23 +45,24 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
 
 
 def test_an_unreadable_key_is_named_with_its_owner_and_mode(tmp_path: Path) -> None:
-    (key := tmp_path / "peer.key").touch(0o600)
+    (key := tmp_path / "peer  of etcd.key").touch(0o600)
     functions = shell_script("hosts/facts/pki/certificates.sh")
     fakes = "show_unit() { echo User=etcd; }; runuser() { :; }"
-    script = f"{fakes}\netcd_peer_key_file={key}\n{functions}print_tls_files ETCD_PEER_KEY_FILE"
+    script = f"{fakes}\netcd_peer_key_file='{key}'\n{functions}print_tls_files ETCD_PEER_KEY_FILE"
     problem = certificates.parse(LocalShell().run(script, seconds=30).stdout).problems(HTTPS, NOW)[0]
     owner = f"owner {key.owner()}:{key.group()}"
     assert problem.summary.endswith(f"It has {owner}, mode 600.")
+    assert str(key) in problem.summary
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="runuser needs root")
 def test_a_closed_directory_is_one_problem() -> None:
-    with tempfile.TemporaryDirectory(dir="/tmp") as closed:  # pytest's own directories are closed to other users
+    with tempfile.TemporaryDirectory(" with_a space", dir="/tmp") as closed:  # Other users cannot enter pytest's own.
         pki = Path(closed, "pki")
         pki.mkdir()
         (pki / "a.crt").touch()
         (pki / "a.key").touch()
-        settings = f"etcd_cert_file={pki}/a.crt etcd_key_file={pki}/a.key"
+        settings = f"etcd_cert_file='{pki}/a.crt' etcd_key_file='{pki}/a.key'"
         functions = shell_script("hosts/facts/pki/certificates.sh")
         script = f"{settings}\n{functions}print_tls_files ETCD_CERT_FILE ETCD_KEY_FILE"
         output = LocalShell().run(f"show_unit() {{ echo User=nobody; }}\n{script}", seconds=30).stdout
