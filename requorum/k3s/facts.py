@@ -19,6 +19,7 @@ from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.responses import Api, parse_list, parse_status
 from requorum.etcd.config.values import parse_quota
 from requorum.etcd.storage.data_dir import Crash
+from requorum.etcd.tls.clocks import ClockOffset
 from requorum.inventory import Inventory
 from requorum.k3s.settings import Settings, SettingsError, Token, read_settings
 from requorum.offline.logs.causes import LoggedCause
@@ -100,7 +101,7 @@ class Server:
     logged_causes: tuple[LoggedCause, ...] = ()
     """What its last fatal error points to."""
     clock_offset: float = field(default=0.0, compare=False)
-    """How many seconds its clock is ahead of the control node's."""
+    """How many seconds its clock is certain to be ahead of the control node's."""
 
     @property
     def has_data(self) -> bool:
@@ -204,7 +205,7 @@ def read_server(remote: Remote, program: str, unit: str) -> Server:
 
 
 def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: float) -> Server:
-    """Parse the output of `describe_server`."""
+    """Parse the output of `describe_server`, which has just arrived."""
     lists = grouped(line.partition("=")[::2] for line in output.splitlines())
     values = {key: printed[-1].strip() for key, printed in lists.items()}
     state = "restarting" if values.get("SubState") == "auto-restart" else values.get("ActiveState", "")
@@ -219,7 +220,9 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
     gateway = next(iter(local_urls), "https://127.0.0.1:2379")
     metrics_urls = [url for url in values.get("listen-metrics-urls", "").split(",") if host_of(url) in THIS_MACHINE]
     holder = re.match(r"/proc/(\d+)/", values.get("open", ""))
-    clock_offset = int(values["clock"]) - asked_at if values.get("clock", "").isdecimal() else 0.0
+    clock_offset = 0.0
+    if values.get("clock", "").isdecimal():
+        clock_offset = ClockOffset.measure(int(values["clock"]), asked_at, time.time(), resolution=1).certain
     return Server(
         name=remote.name,
         ssh_address=remote.host.address,

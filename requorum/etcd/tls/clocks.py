@@ -25,13 +25,39 @@ MAX_CLOCK_SKEW_SECONDS = 5.0
 
 
 @dataclass(frozen=True)
+class ClockOffset:
+    """How many seconds a clock is ahead of the control node's.
+
+    A clock is read at an unknown moment between the question and the answer, so its offset is a range.
+    A slow login widens that range, and must not be taken for a wrong clock.
+    """
+
+    least: float
+    most: float
+
+    @classmethod
+    def measure(cls, shown: float, asked_at: float, answered_at: float, *, resolution: float = 0.0) -> ClockOffset:
+        """Return the offset of a clock that has shown a Unix time, rounded down to `resolution` seconds."""
+        return cls(least=shown - answered_at, most=shown + resolution - asked_at)
+
+    @property
+    def certain(self) -> float:
+        """The value in the range that is closest to 0."""
+        return min(max(0.0, self.least), self.most)
+
+    def relative_to(self, other: ClockOffset) -> ClockOffset:
+        """Return how far this clock is ahead of another."""
+        return ClockOffset(least=self.least - other.most, most=self.most - other.least)
+
+
+@dataclass(frozen=True)
 class Clock:
     """The clock of a host, or of a pod's node, when it was read."""
 
     host: str
     time: datetime
     offset: float
-    """How many seconds it is ahead of the control node's."""
+    """How many seconds it is certain to be ahead of the control node's."""
 
     @property
     def control_time(self) -> datetime:

@@ -386,8 +386,11 @@ class Surveyor:
             if "machine" in said and said["machine"].exit in TIMEOUT_EXITS:  # It searches the disks, which may be busy.
                 asked_at = time.time()
                 said |= remote.batch({"machine": batch["machine"]}, seconds=SLOW_DISK_SECONDS)
+            answer_seconds = time.time() - asked_at
             facts = parse(said)
-            return replace(facts, machine=replace(facts.machine, asked_at=asked_at)) if "machine" in said else facts
+            if "machine" not in said:
+                return facts
+            return replace(facts, machine=replace(facts.machine, asked_at=asked_at, answer_seconds=answer_seconds))
 
         found = read()
         if "conf" in batch:

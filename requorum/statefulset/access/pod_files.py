@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from requorum.common.threads import read_each
+from requorum.etcd.tls.clocks import ClockOffset
 from requorum.remote import RemoteError, Result
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.shell import PodShell, load_script
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.certificates import PodCertificates, list_certificate_files, parse_certificates
-from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.objects import Pod
 from requorum.statefulset.facts.obstacles import is_shell_missing
 from requorum.statefulset.facts.survey import Replica, Survey
@@ -49,7 +49,7 @@ def _with_clock_offset(certificates: PodCertificates, asked_at: float) -> PodCer
 
 def _compare_clock(seconds: float, asked_at: float) -> ClockOffset:
     """Return the offset of a clock that has shown these whole seconds at some time between `asked_at` and now."""
-    return ClockOffset(least=seconds - time.time(), most=seconds + 1 - asked_at)
+    return ClockOffset.measure(seconds, asked_at, time.time(), resolution=1)
 
 
 def has_deleted_database(kubectl: Kubectl, pod: Pod) -> bool:

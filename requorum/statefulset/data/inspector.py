@@ -16,6 +16,7 @@ from requorum.common.wording import as_sentence, lines
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
+from requorum.etcd.tls.clocks import ClockOffset
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.reading.sides import explain_failure, measure_loss
@@ -37,7 +38,6 @@ from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.data.patroni import ask_from, check_runbook
 from requorum.statefulset.data.snapshot import Ingredients, refusing
 from requorum.statefulset.facts.certificates import list_certificate_files
-from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Replica, Survey

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from requorum.common.problems import Problem
-from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
-from requorum.statefulset.facts.clock import ClockOffset
+from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS, ClockOffset
 
 
 def check_clocks(offsets: Mapping[str, ClockOffset]) -> list[Problem]:
@@ -16,7 +15,7 @@ def check_clocks(offsets: Mapping[str, ClockOffset]) -> list[Problem]:
     # Reading a clock takes time, so each offset is a range. Only the gap between two ranges is certain.
     ahead = max(offsets, key=lambda name: offsets[name].least)
     behind = min(offsets, key=lambda name: offsets[name].most)
-    skew = offsets[ahead].least - offsets[behind].most
+    skew = offsets[ahead].relative_to(offsets[behind]).least
     if skew <= MAX_CLOCK_SKEW_SECONDS:
         return []
     summary = f"Its clock is at least {int(skew)} s ahead of that of {behind}."

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.etcd.tls.clocks import ClockOffset
 from requorum.statefulset.access.manifests import own_pod
 from requorum.statefulset.access.pod_files import read_clock
 from requorum.statefulset.access.transfer import BLOCK_SIZE
@@ -16,7 +17,6 @@ from requorum.statefulset.data.copies import Copies, Directories, list_volume
 from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.data.snapshot import Ingredients
 from requorum.statefulset.facts.certificates import PodCertificates
-from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.volume import NearbyData
 from requorum.statefulset.rules.certificates import check_certificates_fit

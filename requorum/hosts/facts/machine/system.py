@@ -8,6 +8,7 @@ from datetime import datetime, timezone
 
 from requorum.common.parsing.backup_names import ASIDE_PREFIX, BACKUP_PREFIX, BACKUP_STEM
 from requorum.common.shell import assign, shell_script
+from requorum.etcd.tls.clocks import ClockOffset
 from requorum.hosts.facts.machine import requirements
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.machine.process import IS_RUNNING
@@ -181,6 +182,8 @@ class Machine:
     provisions: Provisions = field(default_factory=Provisions)
     asked_at: float = field(default=0.0, compare=False)
     """When the control node asked for `clock`, by its own clock; 0 if that is unknown."""
+    answer_seconds: float = field(default=0.0, compare=False)
+    """How long the answer took to arrive. `clock` was read at some moment within that time."""
     uptime: float = field(default=0.0, compare=False)
     """The seconds since the host was booted; 0 if that is unknown."""
 
@@ -203,13 +206,19 @@ class Machine:
         return datetime.fromtimestamp(self.clock, timezone.utc)
 
     def seconds_ahead_of(self, other: Machine) -> float:
-        """Return how far this host's clock is ahead of another's, which may have been read earlier or later."""
-        return self.clock - other.clock - (self.asked_at - other.asked_at if self.asked_at and other.asked_at else 0)
+        """Return how far this host's clock is certain to be ahead of another's, which was read at another time."""
+        if not (self.asked_at and other.asked_at):
+            return self.clock - other.clock
+        return self._offset_range.relative_to(other._offset_range).certain
 
     @property
     def clock_offset(self) -> float:
-        """How far this host's clock is ahead of the control node's, plus the time that the question took; 0 if unknown."""
-        return self.clock - self.asked_at if self.asked_at else 0.0
+        """How far this host's clock is certain to be ahead of the control node's; 0 if that is unknown."""
+        return self._offset_range.certain if self.asked_at else 0.0
+
+    @property
+    def _offset_range(self) -> ClockOffset:
+        return ClockOffset.measure(self.clock, self.asked_at, self.asked_at + self.answer_seconds)
 
     @property
     def data_hidden(self) -> str:

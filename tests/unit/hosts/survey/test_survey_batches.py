@@ -175,6 +175,28 @@ def test_reading_a_host_later_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch) 
     assert round(replace(later, clock=later.clock + 60).seconds_ahead_of(first)) == 0
 
 
+@pytest.mark.parametrize(("skew", "reported"), [(0, 0), (300, 300), (-300, -210)])
+def test_a_slow_login_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch, skew: int, reported: int) -> None:
+    """The login takes 90 s, so the clock is read just before the answer arrives."""
+    remote = healthy()
+    surveyor = Surveyor({name(0): remote}, "/backup")  # type: ignore[dict-item]
+    prompt = surveyor.one(name(0)).machine
+    prompt = replace(prompt, asked_at=prompt.clock, answer_seconds=0.0)
+    now = [prompt.clock]
+    answer = remote.batch
+
+    def answer_slowly(*arguments, **options):
+        now[0] += 90
+        return answer(*arguments, **options)
+
+    monkeypatch.setattr(remote, "batch", answer_slowly)
+    monkeypatch.setattr("time.time", lambda: now[0])
+    slow = surveyor.one(name(0)).machine
+    slow = replace(slow, clock=now[0] + skew)
+    assert round(slow.clock_offset) == round(slow.seconds_ahead_of(prompt)) == reported
+    assert round(prompt.seconds_ahead_of(slow)) == -reported
+
+
 def error_of_unit(**answer: int | str) -> UnexpectedOutputError:
     with pytest.raises(UnexpectedOutputError) as raised:
         surveyed({name(0): Counted(said=printed("healthy") | {"unit": answer})})
