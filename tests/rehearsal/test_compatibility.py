@@ -49,7 +49,7 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.torn_pages import tear_a_page
-from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, SECOND, SEVENTH, THIRD
+from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, NINTH, SECOND, SEVENTH, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -61,7 +61,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@sampled(FIRST, EIGHTH)
+@sampled(FIRST, NINTH)
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -87,7 +87,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, always=EIGHTH)
+@sampled(FIRST, always=NINTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -104,7 +104,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIRST, EIGHTH)
+@sampled(FIRST, NINTH)
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -112,7 +112,7 @@ def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Releas
     assert_undone(lab3, before, verdict="lost")
 
 
-@sampled(SECOND, since=SECOND)
+@sampled(SECOND, always=NINTH, since=SECOND)
 def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, release: Release, tmp_path: Path) -> None:
     key, signers = tmp_path / "key", tmp_path / "signers"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
@@ -127,7 +127,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@sampled(SECOND, EIGHTH, since=SECOND)
+@sampled(SECOND, NINTH, since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -205,7 +205,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(EIGHTH, since=FOURTH)
+@sampled(NINTH, since=FOURTH)
 def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -232,7 +232,7 @@ def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Rel
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(EIGHTH, since=FOURTH)
+@sampled(NINTH, since=FOURTH)
 def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     """After the compaction, the old keys must come from the snapshot that the release saved."""
     original, host = fill(lab3), lab3.hosts[0]
@@ -249,7 +249,7 @@ def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(EIGHTH, since=FOURTH)
+@sampled(NINTH, since=FOURTH)
 def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = with_damaged_pages(lab3)
     before = lab3.checksums()
@@ -323,7 +323,7 @@ def test_an_undelete_starts_the_controller_manager_that_the_release_stopped(labs
     assert leftovers(lab, [host]) == []
 
 
-@sampled(EIGHTH, since=SEVENTH)
+@sampled(NINTH, since=SEVENTH)
 @pytest.mark.parametrize("topology", ["docker-run", pytest.param("supervisord", marks=pytest.mark.full)])
 def test_a_data_only_recovery_that_the_release_began_is_aborted_or_resumed(
     labs: Labs, release: Release, tmp_path: Path, topology: str

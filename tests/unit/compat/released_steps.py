@@ -285,6 +285,8 @@ class Checker(ast.NodeVisitor):
                 if not any("__call__" in vars(base) for base in getattr(kind, "__mro__", ())):
                     self._fault(node, "it cannot be called")
             return FOREIGN if function == FOREIGN else UNKNOWN
+        if isinstance(function, type) and function.__new__ is str.__new__:  # It has no signature to check.
+            return Instance(function)
         try:
             bound = inspect.signature(function).bind(*[None] * isinstance(called, Method), *arguments, **keywords)
         except TypeError as error:

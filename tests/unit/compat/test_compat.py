@@ -29,10 +29,33 @@ from requorum.k3s.api import On as OnK3s
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.run.roles import LocalRole
 from requorum.statefulset.api import On
-from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SEVENTH, SIXTH, THIRD, check_out
+from tests.releases import (
+    EIGHTH,
+    FIFTH,
+    FIRST,
+    FOURTH,
+    NINTH,
+    PROJECT,
+    RELEASES,
+    SECOND,
+    SEVENTH,
+    SIXTH,
+    THIRD,
+    check_out,
+)
 from tests.unit.compat.released_steps import Checker
 
-COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159, SIXTH: 193, SEVENTH: 202, EIGHTH: 212}
+COLLECTED = {
+    FIRST: 88,
+    SECOND: 118,
+    THIRD: 148,
+    FOURTH: 158,
+    FIFTH: 159,
+    SIXTH: 193,
+    SEVENTH: 202,
+    EIGHTH: 212,
+    NINTH: 218,
+}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 

@@ -18,7 +18,10 @@ from tests.unit.hosts.facts.samples import Sample
 # The release runs this, with the path of a snapshot.
 WRITER = """
 import datetime, os, pathlib, sys
-from requorum.backups import format, landmarks
+try:
+    from requorum.offline.backups import format, landmarks
+except ImportError:  # before 0.8.0
+    from requorum.backups import format, landmarks
 
 assert format.__file__.startswith(os.getcwd())
 snapshot = pathlib.Path(sys.argv[1])

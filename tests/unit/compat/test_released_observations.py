@@ -19,7 +19,12 @@ from tests.unit.compat.stored_values import assert_keeps
 # The release runs this. No field has its default, so a field that is no longer read makes a difference.
 WRITER = """
 import json, os
-from requorum.etcd.config import observed
+try:
+    from requorum.hosts.launchers.facts import observed
+    from requorum.etcd.storage.data_dir import FENCE_NAME
+except ImportError:  # before 0.8.0
+    from requorum.etcd.config import observed
+    from requorum.etcd.config.observed import FENCE_NAME
 from requorum.etcd.config.model import Launch, Port, Setting
 
 assert observed.__file__.startswith(os.getcwd())
@@ -36,7 +41,7 @@ for kind in ("container", "unit", "supervisord", "commands"):
     )
     source = observed.ObservedSource(launcher, launch, settings, "etcd", "/opt", "the log", False, ("wal-dir",))
     records.append(source.record())
-print(json.dumps({"records": records, "path": observed.RECORD, "fence": observed.FENCE_NAME}))
+print(json.dumps({"records": records, "path": observed.RECORD, "fence": FENCE_NAME}))
 """
 
 
