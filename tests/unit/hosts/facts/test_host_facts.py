@@ -365,9 +365,7 @@ def test_mismatched_key_is_reported() -> None:
     assert any("is not the key of" in problem.summary for problem in certificates.parse(text).problems(CONF, NOW))
 
 
-@pytest.mark.parametrize(
-    "text", ["a banner\n", "ETCD_NAME yes /x eA==\n", "ETCD_CERT_FILE yes /a path with blanks eA==\n"]
-)
+@pytest.mark.parametrize("text", ["a banner\n", "ETCD_NAME yes /x eA==\n", "ETCD_CERT_FILE yes /no-content\n"])
 def test_malformed_certificate_line_is_an_error(text: str) -> None:
     with pytest.raises(ValueError, match="expected the variable, access, path and content"):
         certificates.parse(text)
