@@ -39,6 +39,7 @@ def certificate(
     usages: Iterable[x509.ObjectIdentifier] | None = BOTH,
     begins: datetime = NOW - timedelta(days=1),
     days: int = 1825,
+    constraints: x509.NameConstraints | None = None,
 ) -> bytes:
     """Return a certificate for one of KEYS. Only `leaf` gets usages."""
 
@@ -53,6 +54,8 @@ def certificate(
         builder = builder.add_extension(x509.SubjectAlternativeName(san), critical=False)
     if usages is not None and key == "leaf":
         builder = builder.add_extension(x509.ExtendedKeyUsage(list(usages)), critical=False)
+    if constraints is not None:
+        builder = builder.add_extension(constraints, critical=True)
     return builder.sign(KEYS[issuer], SHA256()).public_bytes(Encoding.PEM)
 
 

@@ -18,6 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.etcd.tls.certificates import PAIRS, has_issued, is_address, names_in
 from requorum.etcd.tls.chains import Trust, as_pem, is_root, is_same_authority
+from requorum.etcd.tls.constraints import find_forbidding_ca
 from requorum.hosts.diagnosis.preflight.certificate_files import chain_in_file, kinds_sharing_files, missing_names
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
@@ -120,6 +121,37 @@ def add_chain(content: Content, old_file: Sequence[x509.Certificate], signers: S
     # Without the intermediate CAs, a client that trusts only the root would be locked out.
     chain += [authority for authority in signers if not is_root(authority) and authority not in chain]
     return replace(content, chain=as_pem(chain), root=as_pem(signers[-1:]))
+
+
+def drop_forbidden_names(content: Content, host: HostFacts, kind: str, signers: Sequence[x509.Certificate]) -> Content:
+    """Return the content without the names that a CA in `signers` forbids. No client could have used those.
+
+    A name in etcd's advertised URLs stays, because the certificate is useless without it. `check_order` refuses it.
+    """
+    advertised = set()
+    for sharing in kinds_sharing_files(host, kind) & PAIRS.keys():
+        advertised.update(urlsplit(url).hostname for url in PAIRS[sharing].urls_in(host.conf))
+    entries = []
+    for entry in content.names:
+        name = name_in_entry(entry)
+        if not name or name in advertised or not find_forbidding_ca(name, signers):
+            entries.append(entry)
+    return replace(content, names=tuple(entries))
+
+
+def find_verified_names(content: Content) -> list[str]:
+    """Return the names that a verifier compares with the name constraints of the CAs."""
+    names = list(filter(None, map(name_in_entry, content.names)))
+    # If no host name is among them, openssl takes the common name for one.
+    if all(map(is_address, names)) and _FQDN.fullmatch(content.common_name) and not is_address(content.common_name):
+        names.append(content.common_name)
+    return names
+
+
+def name_in_entry(entry: str) -> str:
+    """Return the host name or the address in a SAN entry; empty for any other kind of entry."""
+    prefix, _, name = entry.partition(":")
+    return name if prefix in ("DNS", "IP") else ""
 
 
 def find_kept_certificates(host: HostFacts, kind: str, trust: Trust) -> dict[str, x509.Certificate]:

@@ -25,11 +25,14 @@ from requorum.etcd.tls.certificates import (
 )
 from requorum.etcd.tls.chains import Trust, as_pem, end_of, is_same_authority
 from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS, TOLERANCE_SECONDS
+from requorum.etcd.tls.constraints import find_forbidding_ca
 from requorum.etcd.tls.pem import certificates_of, has_public_key, is_valid
 from requorum.hosts.diagnosis.preflight.certificate_contents import (
     Content,
     add_chain,
     common_name_of,
+    drop_forbidden_names,
+    find_verified_names,
     plan_content,
     san_entries,
 )
@@ -245,6 +248,7 @@ def new_order(
         content = plan_content(host, kind, trust_of(member, kind, reached.values()), names, reached.values())
         if kind in signers:  # An order without a signer is made too, to report its problems.
             content = add_chain(content, chain_in_file(host, kind), signers[kind].chain)
+            content = drop_forbidden_names(content, host, kind, signers[kind].chain)
         contents.append((kind, content))
         paths = paths_of(host, kind)
         files.append((paths.certificate, paths.key, paths.bundle))
@@ -280,6 +284,20 @@ def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> It
                 f"No certificate can be issued for the name {common_name!r} with the SAN {', '.join(names) or '(empty)'}.",
                 f"Use a host name of at most {MAX_COMMON_NAME} letters, digits, dots, hyphens and underscores.",
             )
+    yield from _check_name_constraints(order)
+
+
+def _check_name_constraints(order: CertificateOrder) -> list[Problem]:
+    """Return a problem for each name that the new certificates need, and that a CA above them forbids."""
+    problems = []
+    for _, content in order.contents:
+        authorities = certificates_of((content.chain + content.root).encode())
+        for name in find_verified_names(content):
+            if authority := find_forbidding_ca(name, authorities):
+                summary = f"The name constraints of the CA {authority.subject.rfc4514_string()!r} forbid {name}."
+                remedy = "Install certificates from a CA that may certify that name, then rerun."
+                problems.append(Problem("certificate-name-invalid", order.host, summary, remedy))
+    return list(dict.fromkeys(problems))
 
 
 def _can_certify(common_name: str, names: Sequence[str]) -> bool:

@@ -28,6 +28,7 @@ _OPTIONAL_SUBJECT = "".join(f"{part} = optional\n" for part in ("C", "ST", "L", 
 """A policy of `openssl ca` that accepts a subject without a common name."""
 
 _REQUEST = shell_script("hosts/procedures/certificates/request.sh")
+_START_DATE = shell_script("hosts/procedures/certificates/start_date.sh")
 
 SIGNED = "/run/requorum-certificates"
 """Where a CA without a database leaves what it has signed. A reboot clears it."""
@@ -146,6 +147,7 @@ class SignRequest(ScriptChange):
         names = ",".join(self.names)
         return (
             assign(ca_name=ca.NAME, ca_directory=ca.FOLDER, ca_config=ca.CONFIG, ca_serial_file=ca.SERIAL)
+            + _START_DATE
             + shell_script("hosts/procedures/certificates/sign_with_database.sh")
             + call("sign_with_database", self.common_name, self.request, names, ca.SECTIONS[self.kind], self._additions)
         )
@@ -153,7 +155,7 @@ class SignRequest(ScriptChange):
 
 @dataclass(frozen=True)
 class SignWithKey(ScriptChange):
-    """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change."""
+    """Sign a request as kubeadm does: for a year, and with a random serial. The CA's files do not change."""
 
     key: str
     """The path of the CA's key."""
@@ -187,7 +189,7 @@ class SignWithKey(ScriptChange):
 
     def act(self) -> str:
         sign = call("sign_with_key", self.key, self.certificate, self._config, self.request, signed_path(self.request))
-        return shell_script("hosts/procedures/certificates/sign_with_key.sh") + sign
+        return _START_DATE + shell_script("hosts/procedures/certificates/sign_with_key.sh") + sign
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# The functions of `SignRequest`, for a CA with its own openssl.cnf and database. Needs issued.sh.
+# The functions of `SignRequest`, for a CA with its own openssl.cnf and database.
+# Needs issued.sh and start_date.sh.
 : "${ca_name=}" "${ca_directory=}" "${ca_config=}"
 : "${ca_database=}" "${ca_serial_file=}" "${ca_issued_directory=}"
 
@@ -106,7 +107,7 @@ sign_with_database() {
     # The installer's openssl.cnf reads the names from the variable SAN.
     # Without -preserveDN, openssl would drop the parts of the subject that the CA's policy omits.
     SAN=$alternative_names openssl ca -name "$ca_name" -config "$work/config" \
-        -extensions "$section" -batch -preserveDN \
+        -extensions "$section" -batch -preserveDN -startdate "$(certificate_start_date)" \
         -in "$work/request" -out "$work/certificate" > "$work/output" 2>&1
     status=$?
     restore_ca_access "$owner" "$mode"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The functions of `SignWithKey`, for a CA that is only a key and a certificate.
+# The functions of `SignWithKey`, for a CA that is only a key and a certificate. Needs start_date.sh.
 # `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate
 # before release 3.4.
 
@@ -28,10 +28,8 @@ sign_with_key() {
         write_temporary_ca "$config" "$issuer" || exit
         printf %s "$request" > request || exit
         # With the empty passphrase, openssl fails on an encrypted key instead of prompting.
-        # The dates are as kubeadm sets them. The early start allows for a peer whose clock is behind.
         openssl ca -config config -cert issuer -keyfile "$key_path" -passin pass: \
-            -batch -notext -preserveDN -days 365 \
-            -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" \
+            -batch -notext -preserveDN -days 365 -startdate "$(certificate_start_date)" \
             -in request -out certificate || exit
         mv -fT certificate "$result_path"
     ) > "$work/output" 2>&1

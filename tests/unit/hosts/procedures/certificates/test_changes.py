@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import pytest
 from cryptography import x509
 
+from requorum.etcd.tls.clocks import TOLERANCE_SECONDS
 from requorum.etcd.tls.pem import certificates_of
 from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
@@ -17,6 +18,8 @@ from requorum.hosts.procedures.certificates.changes import (
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
+    SignWithKey,
+    signed_path,
 )
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
@@ -57,9 +60,22 @@ def test_a_request_is_signed_once_with_the_installers_settings(place: Place) -> 
     assert place.serials == ["01"]
     assert place.read(ca.SERIAL) == "02\n"
     made = x509.load_pem_x509_certificate(place.path(f"{ca.ISSUED}/01.pem").read_bytes())
-    assert made.not_valid_after_utc - made.not_valid_before_utc == timedelta(days=1825)
+    assert (made.not_valid_after_utc - made.not_valid_before_utc).days == 1825
     names = made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert sorted(map(str, (one.value for one in names))) == ["10.0.0.12", JOINER]
+
+
+def test_every_way_of_signing_backdates_by_more_than_clocks_may_differ(
+    place: Place, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("requorum.hosts.procedures.certificates.changes.SIGNED", f"{FOLDER}/signed")
+    with_database = place.requested()
+    with_key = SignWithKey(SIGNER, ca.KEY, place.read(f"{ca.FOLDER}/ca.crt"), JOINER, NAMES, with_database.request)
+    for change, path in ((with_database, f"{ca.ISSUED}/01.pem"), (with_key, signed_path(with_key.request))):
+        change.do(place.shell)
+        made = x509.load_pem_x509_certificate(place.path(path).read_bytes())
+        age = datetime.now(timezone.utc) - made.not_valid_before_utc
+        assert timedelta(seconds=2 * TOLERANCE_SECONDS) < age < timedelta(minutes=10)
 
 
 def test_two_certificates_of_one_host_get_two_serials(place: Place) -> None:
@@ -236,3 +252,14 @@ def test_a_replaced_file_keeps_its_selinux_label_and_a_new_one_gets_its_director
     install().do(place.shell)
     references = place.shell.moved_back((tmp_path / "references").read_text())
     assert references.split() == [CERT, "/etc/etcd", "/etc/etcd"]
+
+
+def test_a_path_with_spaces_is_installed_and_restored(place: Place) -> None:
+    prepare_signed(place)
+    cert, key = "/etc/etcd/company  pki/my peer.crt", "/etc/etcd/company  pki/my peer.key"
+    place.path(cert).parent.mkdir()
+    place.path(cert).write_text("old\n")
+    replace(install(), files=(("peer.crt", cert), ("peer.key", key))).do(place.shell)
+    assert (len(certificates_of(place.path(cert).read_bytes())), place.path(key).exists()) == (1, True)
+    RestoreCertificates(JOINER, ASIDE).do(place.shell)
+    assert (place.read(cert), place.path(key).exists()) == ("old\n", False)
