@@ -290,7 +290,11 @@ def test_full_backup_directory_is_refused(lost: Lab) -> None:
     [
         ("mount -t tmpfs -o ro tmpfs /backup", "/backup"),
         ("rmdir /backup && touch /backup", "/backup"),
-        ("mount --bind /etc /etc && mount -o remount,ro,bind /etc", "/etc/etcd, /etc/systemd/system"),
+        (
+            "cp -a /etc/etcd /root/etcd && mount -t tmpfs failed /etc/etcd && cp -a /root/etcd/. /etc/etcd && "
+            "mount -o remount,ro /etc/etcd",
+            "/etc/etcd",
+        ),
         ("mount --bind /var/lib/etcd /var/lib/etcd && mount -o remount,ro,bind /var/lib/etcd", "/var/lib/etcd"),
         (
             "mkdir /mnt/etcd && mv /var/lib/etcd/member /mnt/etcd/ && ln -s /mnt/etcd/member /var/lib/etcd/member && "

@@ -41,7 +41,9 @@ from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.bump import has_bump_copy
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG, Process
+from requorum.hosts.launchers.facts.discovery_errors import advise_commands
 from requorum.hosts.launchers.facts.observed import launcher_of
+from requorum.hosts.launchers.facts.offline import advise_by_hand
 from requorum.remote.probes.space import Place, check_room
 
 SANDBOX_BYTES = 128 << 20
@@ -321,6 +323,9 @@ def _unwritable_problem(facts: HostFacts) -> Problem:
     if machine.read_only:
         summary += "".join(f" The file system at {mount} is read-only." for mount in machine.read_only)
         return Problem("path-not-writable", facts.name, summary, read_only_advice(machine.read_only))
+    if machine.read_only_by_design:
+        summary += f" This system keeps {', '.join(machine.read_only_by_design)} read-only by design."
+        return Problem("path-not-writable", facts.name, summary, _advise_around_read_only(facts))
     paths = shlex.join(machine.unwritable)
     remedy = lines(
         "If a file is in the place of a directory, move it away. If a path is immutable, this shows an i:",
@@ -329,6 +334,15 @@ def _unwritable_problem(facts: HostFacts) -> Problem:
         command(f"chattr -i {paths}"),
     )
     return Problem("path-not-writable", facts.name, summary, remedy)
+
+
+def _advise_around_read_only(facts: HostFacts) -> str:
+    """Return how to recover without writing to a place that is read-only by design."""
+    if facts.machine.backup_is_read_only:
+        return "Set `backup.directory` in the inventory to a writable directory, and rerun."
+    if facts.advisor.has_own_unit:
+        return advise_commands(facts.unit.runtime.unit)
+    return lines("Leave that as it is, and recover by hand.", advise_by_hand(facts.conf.data_dir))
 
 
 def check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Problem]:

@@ -16,6 +16,7 @@ from requorum.hosts.facts.machine.requirements import Provisions
 from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses
 from requorum.hosts.facts.shell import NEEDED
 from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
+from requorum.hosts.launchers.facts.read_only import READ_ONLY
 from requorum.hosts.launchers.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.remote.probes.disk import Room
 from requorum.remote.probes.ports import LISTENERS, OTHER_PORTS, Listener, parse_listeners, parse_ports
@@ -62,6 +63,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + IS_RUNNING
         + OTHER_PORTS
         + NEARBY
+        + READ_ONLY
         + shell_script("hosts/facts/machine/volumes.sh")
         + shell_script("remote/probes/unmounted.sh")
         + assign(backup=backup_directory, backup_stem=BACKUP_STEM, aside_prefix=ASIDE_PREFIX)
@@ -122,7 +124,11 @@ class Machine:
     unwritable: tuple[str, ...] = ()
     """The paths that a recovery must write to but cannot: read-only, not a directory, or immutable."""
     read_only: tuple[str, ...] = ()
-    """The read-only mount points that those paths are on."""
+    """The read-only mount points that those paths are on, unless they are in `read_only_by_design`."""
+    read_only_by_design: tuple[str, ...] = field(default=(), kw_only=True)
+    """Those of the paths that nobody is meant to write to, as in the store of NixOS."""
+    backup_is_read_only: bool = field(default=False, kw_only=True)
+    """The backup directory is among those."""
     missing: tuple[str, ...] = ()
     """The programs of `requirements.PACKAGE_OF` that are not installed."""
     saved_segment: str = ""
@@ -299,6 +305,8 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             wrong_owner=values["data_foreign"],
             wrong_access=values.get("data_access", ""),
             read_only=tuple(dict.fromkeys(re.findall(r"(?m)^read_only=(.+)", output))),
+            read_only_by_design=tuple(re.findall(r"(?m)^read_only_by_design=(.+)", output)),
+            backup_is_read_only="backup_is_read_only" in values,
             backup_inside=values.get("backup_inside", ""),
             backup_remote=values.get("backup_remote", ""),
             partial_copies=_split(values.get("half_copies", ""), "//"),

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Print the paths that a recovery must write to but cannot, each followed by //.
-# It needs system.sh, after `find_runtime`.
+# It needs system.sh and read_only.sh, after `find_runtime`.
 
 : "${data=}" "${wal=}" "${backup=}" "${near=}" "${master_config=}" "${pod_dir=}"
 : "${etcd_config_files=}"
@@ -23,6 +23,7 @@ print_unwritable() {
         is_packaged_file "$file" && continue
         if [[ -e $file && ! -w $file ]]; then
             unwritable+=$file//
+            print_read_only_cause "$file" "$file"
         fi
     done
     echo "unwritable=$unwritable"
@@ -49,22 +50,45 @@ find_places_to_write() {
     if is_run_by_kubelet; then
         places+=("${pod_dir%/*}")
     fi
+    if needs_unit_directory; then
+        places+=(/etc/systemd/system)
+    fi
     # The WAL is checked even inside the data directory, because `member` may be a link.
-    places+=(/etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup")
+    places+=(/run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup")
 }
 
-# Add a place to `unwritable` if it is, and print its mount point if that is read-only.
+needs_unit_directory() {
+    # The fence is a drop-in there.
+    has_own_unit && return 0
+    edits_settings || return 1
+    # Docker or the kubelet may have to be enabled, but an immutable system decides that itself.
+    [ -w /etc/systemd/system ] || ! is_read_only_by_design /etc/systemd/system
+}
+
+# Add a place to `unwritable` if it is, and print the cause.
 check_place_to_write() {
     local place=$1
     nearest "$place"
     if [ ! -w "$near" ]; then
         list_as_unwritable "$place"
-        findmnt -nro OPTIONS,TARGET -T "$near" 2> /dev/null | tail -n 1 |
-            sed -nE 's/^ro(,[^ ]*)? /read_only=/p'
+        print_read_only_cause "$place" "$near"
     elif [[ ! -d $place && (-e $place || -L $place) ]]; then
         # A missing directory can be created, but not if a file or a dangling link has its name.
         list_as_unwritable "$place"
     fi
+}
+
+# Print that a place is read-only by design, or else its mount point if that is read-only.
+print_read_only_cause() {
+    local place=$1 existing=$2
+    # No design keeps etcd from writing its data.
+    if [[ $place != "$data" && $place != "$wal" ]] && is_read_only_by_design "$place"; then
+        echo "read_only_by_design=$place"
+        [ "$place" != "$backup" ] || echo backup_is_read_only=yes
+        return
+    fi
+    findmnt -nro OPTIONS,TARGET -T "$existing" 2> /dev/null | tail -n 1 |
+        sed -nE 's/^ro(,[^ ]*)? /read_only=/p'
 }
 
 list_as_unwritable() {

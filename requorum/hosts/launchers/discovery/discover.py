@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from requorum.common.problems import Problem
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig, Launch, host_path
+from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.launchers.containers.docker import DOCKER, Container, project_of
 from requorum.hosts.launchers.discovery import launchers
 from requorum.hosts.launchers.discovery.observation import observe, recorded_launcher
@@ -20,6 +21,7 @@ from requorum.hosts.launchers.facts import (
     discovery,
     foreign,
     member_container,
+    read_only,
 )
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import (
@@ -140,15 +142,46 @@ def _find_deployment(
     if needs_launcher and (deployment := _discover_launcher(name, remote, found, clues, observed)):
         return deployment
     try:
-        deployment = _with_files(name, remote, found, lambda known: interpret(name, known, clues.unit))
+        defined, is_data_only = _with_files(name, remote, found, lambda known: _interpret(name, known, clues.unit))
     except OpaqueUnitError as error:
-        clues = replace(clues, opaque_unit=error.unit)
-    else:
-        _refuse(_check_rivals(name, remote, found, clues, deployment))
-        return deployment
-    if deployment := _discover_launcher(name, remote, found, clues, observed):
-        return deployment
-    raise unknown_launcher(name, f"Requorum cannot follow {clues.opaque_unit} to etcd.")
+        if deployment := _discover_launcher(name, remote, found, replace(clues, opaque_unit=error.unit), observed):
+            return deployment
+        raise unknown_launcher(name, f"Requorum cannot follow {error.unit} to etcd.") from None
+    _refuse(_check_rivals(name, remote, found, clues, defined))
+    if not is_data_only:
+        return defined
+    if defined.unit != DOCKER:
+        clues = replace(clues, opaque_unit=defined.unit)
+    # A Compose service whose container was removed has no launcher. The preconditions then name its read-only files.
+    return _discover_launcher(name, remote, found, clues, observed) or defined
+
+
+class _Interpreted(NamedTuple):
+    deployment: Deployment
+    is_data_only: bool
+
+
+def _interpret(name: str, found: Discovered, unit: str) -> _Interpreted:
+    deployment = interpret(name, found, unit)
+    return _Interpreted(deployment, _must_keep_definition(found, deployment))
+
+
+def _must_keep_definition(found: Discovered, deployment: Deployment) -> bool:
+    """Return whether a recovery may change only data, although it understands the definition. Raises UnreadFileError."""
+    conf = deployment.conf
+    is_unit = any(unit.name == deployment.unit for unit in found.candidates)
+    # The kubelet has no commands that stop and start one pod.
+    if conf is None or deployment.unit == KUBELET or not (is_unit or project_of(conf)):
+        return False
+    # Only the runtime that has placed a fence removes it, so a remount must not change the runtime of a fenced host.
+    if found.has_compose_fence or any(unit.is_fenced for unit in found.candidates):
+        return False
+    if read_only.is_definition_read_only(conf, found.files):
+        return True
+    data_fence = f"{conf.data_dir}/{FENCE_NAME}"
+    if found.has_record and data_fence not in found.files:
+        raise UnreadFileError(data_fence)
+    return data_fence in found.files.texts
 
 
 def _check_rivals(
@@ -267,7 +300,8 @@ def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[D
         try:
             return judge(found)
         except UnreadFileError as error:
-            files = _read(name, remote, config_files.command(error.paths, error.questions), parse_files)
+            questions = read_only.question_about(error.paths) if error.paths else ""
+            files = _read(name, remote, config_files.command(error.paths, questions + error.questions), parse_files)
             files |= Files(missing=tuple(path for path in error.paths if path not in files))
             if found.files | files == found.files:  # Asking again would never end.
                 expected = "an answer about how etcd is started"

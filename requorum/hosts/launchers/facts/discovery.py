@@ -21,6 +21,8 @@ from requorum.etcd.config.systemd import Account
 from requorum.hosts.launchers.containers import docker as containers
 from requorum.hosts.launchers.containers.docker import DOCKER, Container
 from requorum.hosts.launchers.facts.config_files import PRINT_FILE
+from requorum.hosts.launchers.facts.observed import RECORD
+from requorum.hosts.launchers.facts.read_only import READ_ONLY, UNIT_DIRECTORY
 from requorum.hosts.launchers.facts.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
 from requorum.remote.answers import MUST
 from requorum.remote.probes.files import Files, parse_files
@@ -46,6 +48,7 @@ _FUNCTIONS = (
     + FIRST_ARGUMENT
     + PRINT_FILE
     + MUST
+    + READ_ONLY
     + containers.ENGINE
     + containers.LIST
     + shell_script("hosts/launchers/facts/programs.sh")
@@ -56,6 +59,8 @@ _FUNCTIONS = (
     + assign(
         usual_data=USUAL_DATA,
         usual_conf=PATH,
+        observed_record=RECORD,
+        own_unit_folder=UNIT_DIRECTORY,
         unit_folders=UNIT_DIRECTORIES,
         quadlet_folders=" ".join(DIRECTORIES),
         containers_storage_conf=STORAGE_CONF,
@@ -146,6 +151,8 @@ class Discovered:
     volume_data: tuple[str, ...] = ()
     """The `member` directories in Docker's volumes."""
     has_compose_fence: bool = False
+    has_record: bool = False
+    """A recovery has changed only data here, and may not have ended."""
     peer_projects: tuple[Project, ...] = ()
     """The Compose projects of the other hosts. The survey adds them if it finds no etcd here otherwise."""
     rootless: tuple[str, ...] = ()
@@ -199,6 +206,7 @@ def parse(output: str) -> Discovered:
         containers=tuple(filter(None, (containers.parse(value) for key, value in lines if key == "container"))),
         volume_data=tuple(value for key, value in lines if key == "volume_data"),
         has_compose_fence="compose_fence" in values,
+        has_record="record" in values,
         is_manifest_aside="aside" in values,
         is_kubeadm_node="kubelet" in values,
         moved_manifests=tuple(sorted(value for key, value in lines if key == "moved")),

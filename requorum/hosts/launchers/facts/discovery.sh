@@ -1,13 +1,14 @@
 # shellcheck shell=bash
 # Print whatever may show how this host runs etcd, as KEY=VALUE lines that discovery.py parses.
 #
-# This needs find_runtime.sh, programs.sh, the other discovery_*.sh files, `list_containers` and
-# `print_file`. All of them run with `nullglob`.
+# This needs find_runtime.sh, programs.sh, the other discovery_*.sh files, read_only.sh,
+# `list_containers` and `print_file`. All of them run with `nullglob`.
 
 # `find_runtime` sets these.
 : "${kind=}" "${unit=}" "${profile=}" "${pod_manifest=}" "${pod_parked=}"
 # These come from discovery.py and runtime.py.
 : "${usual_data=}" "${usual_conf=}" "${kubeadm_pods=}" "${compose_fence=}"
+: "${observed_record=}" "${own_unit_folder=}"
 
 discover_usual_data() {
     local path
@@ -78,6 +79,11 @@ discover_deployment() {
         add_candidate_units
         describe_units "${candidate_units[@]}"
         describe_unit_users
+        # shellcheck disable=SC2154  # discovery_units.sh declares this array.
+        print_read_only_by_design "$own_unit_folder" "$usual_conf" "${!fetched_files[@]}"
+        if [ -e "$observed_record" ]; then
+            echo record=yes
+        fi
     fi
     echo end=yes
 }

@@ -93,6 +93,10 @@ has_own_unit() {
     [[ $kind = service || $kind = container ]]
 }
 
+edits_settings() {
+    [ "$kind" != data-only ]
+}
+
 is_run_by_kubelet() {
     [ "$kind" = static-pod ]
 }

@@ -1,9 +1,22 @@
 # shellcheck shell=bash
 # Print the state of a member whose data alone is changed, as `systemctl show` would.
-# Only the process decides whether it is active. This needs `etcd_lives`.
+# Only the process decides whether it is active. This needs `etcd_lives` and read_only.sh.
 
 # These come from preamble.py.
 : "${etcd_user=}" "${etcd_fence=}" "${etcd_launcher=}" "${etcd_unit=}" "${etcd_engine=}"
+
+# Print whether the unit starts at boot, and any further properties that the arguments ask for.
+print_launcher_boot_state() {
+    local shown
+    shown=$(systemctl show "$etcd_unit" -p UnitFileState "$@")
+    # Where no unit can be enabled, the system may start it in another way.
+    if [[ $shown == *UnitFileState=disabled* ]]; then
+        if [ ! -w /etc/systemd/system ] || is_read_only_by_design /etc/systemd/system; then
+            shown=${shown/UnitFileState=disabled/UnitFileState=}
+        fi
+    fi
+    echo "$shown"
+}
 
 launcher_state() {
     printf '%s\n' LoadState=loaded FragmentPath= "User=$etcd_user" "Fence=$etcd_fence" DropInPaths=
@@ -19,10 +32,10 @@ launcher_state() {
         # It is unknown whether etcd starts at boot.
         echo UnitFileState=
     elif [ "$etcd_launcher" = unit ]; then
-        systemctl show "$etcd_unit" -p UnitFileState -p LoadState
+        print_launcher_boot_state -p LoadState
     else
         # The unit is a supervisor's, which has to run for etcd to start. Podman has no daemon.
-        systemctl show "$etcd_unit" -p UnitFileState
+        print_launcher_boot_state
         if [ "$etcd_engine" != podman ] && ! systemctl is-active --quiet "$etcd_unit"; then
             echo Supervisor=down
         fi

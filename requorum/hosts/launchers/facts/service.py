@@ -23,6 +23,7 @@ from requorum.hosts.launchers.containers.mounts import Volumes
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
+from requorum.hosts.launchers.facts.read_only import READ_ONLY
 from requorum.hosts.launchers.facts.runtime import (
     FIND,
     FORCE_SHELL,
@@ -52,6 +53,7 @@ _ANY_UNIT = RuntimeFacts(unit="%s")
 _READ = (
     "#: detect what runs etcd and how it is started\n"
     + FIND
+    + READ_ONLY
     + FORCE_SHELL
     + IS_RUNNING
     + MUST

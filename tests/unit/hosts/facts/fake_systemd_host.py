@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from requorum.remote import Output
 from tests.unit.local_shell import LocalShell, stand_in
 
-_TOP = re.compile(r"(?<![\w./}$*])/(?=(etc|lib|usr|opt|run|srv|var|proc)/|(root|home|tmp) )")
+_TOP = re.compile(r"(?<![\w./}$*])/(?=(etc|lib|usr|opt|run|srv|var|proc|nix)/|(root|home|tmp) )")
 _SYSTEMCTL = """
 case $1 in
   list-units) exit 0;;
