@@ -32,8 +32,8 @@ print_without_our_force() {
 inspect_files() {
     local suspects file settings
     # One grep rules out most files cheaply.
-    suspects=$(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null)
-    for file in $suspects; do
+    mapfile -t suspects < <(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null)
+    for file in "${suspects[@]}"; do
         [ -f "$file" ] || continue
         # Requorum's own force is reported as `OurForce`.
         is_our_force_file "$file" && continue

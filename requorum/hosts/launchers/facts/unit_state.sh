@@ -11,9 +11,9 @@
 # Print the variables with which an environment file after etcd.conf sets the member's name,
 # directories, URLs or certificates. systemd loads the files in order, and the last one wins.
 print_conf_overrides() {
-    local environment_files=$1 file is_after_conf=''
+    local file is_after_conf=''
     local names='NAME|DATA_DIR|WAL_DIR|INITIAL_[A-Z_]*|[A-Z_]*URLS|[A-Z_]*FILE'
-    for file in $environment_files; do
+    for file; do
         if [ "$file" = "$usual_conf" ]; then
             is_after_conf=yes
         elif [[ -n $is_after_conf && -f $file ]] && ! is_our_force_file "$file"; then
@@ -24,22 +24,26 @@ print_conf_overrides() {
 
 # Inspect the files that the unit loads, given the output of `systemctl show`.
 inspect_unit_files() {
-    local shown=$1 line loaded='' environment_files='' on_disk
+    local shown=$1 line loaded='' environment_files=() matches on_disk files
     while IFS= read -r line; do
         case $line in
             FragmentPath=* | DropInPaths=*) loaded+=" ${line#*=}" ;;
             # systemd 219 uses the singular. The path is followed by "(ignore_errors=...)".
             EnvironmentFile=*' ('* | EnvironmentFiles=*' ('*)
                 line=${line#*=}
-                environment_files+=" ${line% (*}"
+                # It may be a glob, and may have spaces.
+                mapfile -t matches < <(compgen -G "${line% (*}" | sort)
+                [ "${#matches[@]}" -gt 0 ] || matches=("${line% (*}")
+                environment_files+=("${matches[@]}")
                 ;;
         esac
     done <<< "$shown"
     # Include the files that systemd has not loaded yet, because the next daemon-reload will.
     printf -v on_disk '%s ' {/etc,/run,/usr/lib}/systemd/{system/"$unit",system.conf}{,.d/*.conf}
-    # shellcheck disable=SC2046,SC2086  # These are lists of paths, which may be globs.
-    inspect_files $(readlink -e $loaded $environment_files $on_disk | sort -u)
-    print_conf_overrides "$environment_files"
+    # shellcheck disable=SC2086  # These are lists of paths, which may be globs.
+    mapfile -t files < <(readlink -e $loaded "${environment_files[@]}" $on_disk | sort -u)
+    inspect_files "${files[@]}"
+    print_conf_overrides "${environment_files[@]}"
 }
 
 # systemd hands its own environment to every service, so that can force etcd too.

@@ -370,10 +370,10 @@ def test_force_in_yaml_that_a_unit_writes_is_reported(host: FakeHost, value: str
 @pytest.mark.parametrize("spelled", ["EnvironmentFiles", "EnvironmentFile"])
 def test_environment_files_are_read_under_either_property_name(host: FakeHost, spelled: str) -> None:
     """systemd 219 (RHEL 7) prints EnvironmentFiles as `EnvironmentFile`, followed by an empty line."""
-    later = host.put("/etc/sysconfig/etcd", "ETCD_DATA_DIR=/srv/etcd\nETCD_FORCE_NEW_CLUSTER=true\n")
+    later = host.put("/etc/site settings/etcd", "ETCD_DATA_DIR=/srv/etcd\nETCD_FORCE_NEW_CLUSTER=true\n")
     lines = [f"{spelled}={path} (ignore_errors=yes)" for path in (host.root / CONF.lstrip("/"), later)]
     host.set_state("environment-files", "\n".join([*lines, "\n"]))
     found = host.unit
-    assert found.environment_files == (CONF, "/etc/sysconfig/etcd")
-    assert found.overrides == ("ETCD_DATA_DIR in /etc/sysconfig/etcd",)
-    assert found.forces == ("/etc/sysconfig/etcd",)
+    assert found.environment_files == (CONF, "/etc/site settings/etcd")
+    assert found.overrides == ("ETCD_DATA_DIR in /etc/site settings/etcd",)
+    assert found.forces == ("/etc/site settings/etcd",)
