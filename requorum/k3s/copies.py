@@ -27,9 +27,11 @@ from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
 from requorum.remote.client import BULK_BYTES
 from requorum.remote.probes.database import read_database
+from requorum.run.unknown import Needed
 
 _REPLACED = re.compile(rf"/db/({ASIDE_PREFIX}|etcd-old-)")
 """Matches the data that the printed commands or a restore by k3s have moved aside."""
+_GZIP_MAGIC = b"\x1f\x8b"
 _TRANSFER_SECONDS = 3600
 
 
@@ -159,6 +161,9 @@ class Copies:
 
     def _fetch_files(self, server: Server, directory: str, label: str, *options: str) -> Input:
         archive = self._fetch(server, server_command("send_member", directory, *options), "member.tar.gz")
+        with archive.open("rb") as file:
+            if file.read(len(_GZIP_MAGIC)) != _GZIP_MAGIC:
+                raise _explain_unread(server, "the host has sent no archive")
         source = self._cleanup.enter_context(open_inputs([archive]))[0]
         folders = {part: f"{server.name}:{directory}/{part}" for part in ("snap", "wal")}
         return replace(source, label=label, kind="member", folders=folders, notes=())
@@ -170,15 +175,18 @@ class Copies:
         except LocalDiskFullError:  # The control node is at fault, so the server must not be offered as lost.
             raise
         except RemoteError as error:
-            remedy = "Run this command again. If its disk has failed, power the host off, and then declare it lost."
-            raise SnapshotError(
-                Problem("data-not-read", server.name, f"Its data could not be read: {error.found}", remedy)
-            ) from None
+            raise _explain_unread(server, error.found) from None
         return path
 
     @cached_property
     def _directory(self) -> Path:
         return self._cleanup.enter_context(temp_directory())
+
+
+def _explain_unread(server: Server, reason: str) -> SnapshotError:
+    remedy = "Run this command again. If its disk has failed, power the host off, and then declare it lost."
+    summary = f"Its data could not be read: {reason}"
+    return SnapshotError(Problem("data-not-read", server.name, summary, Needed.DATA.explain(remedy)))
 
 
 def fetch_inputs(inventory: Inventory, cleanup: ExitStack) -> list[Input]:

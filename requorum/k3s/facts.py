@@ -27,10 +27,11 @@ from requorum.offline.logs.errors import CRASH_LINES, LAUNCHER_FATAL, parse_cras
 from requorum.offline.salvage.inspection.member import Inspection
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote.answers import describe_read
 from requorum.remote.probes import ports
 from requorum.remote.probes.pod_log import POD_LOG
 from requorum.run.performance.facts import parse_election_timeout
-from requorum.run.unknown import UnreachableHost, as_unreachable
+from requorum.run.unknown import Needed, NeededFactError, UnreachableHost, as_unreachable
 
 SETTLE_SECONDS = 20
 """How long a server that has just started gets to serve."""
@@ -171,6 +172,8 @@ def survey_servers(remotes: Mapping[str, Remote], inventory: Inventory) -> Surve
             return read_server(remotes[name], inventory.etcd.runtime, inventory.host(name).unit)
         except SettingsError as error:
             return str(error)
+        except NeededFactError:  # The host responds, so it is not unreachable.
+            raise
         except RemoteError as error:
             return as_unreachable(name, error)
 
@@ -197,7 +200,11 @@ def read_server(remote: Remote, program: str, unit: str) -> Server:
     arguments = [settings.server_dir, settings.unit, settings.program, RESET_DONE, ASIDE_PREFIX]
     command = server_command("describe_server", *arguments, settings.snapshot_dir, settings.node_name)
     asked_at = time.time()
-    server = _parse_server(remote, settings, remote.run(harmless(command)).stdout, asked_at)
+    result = remote.run(harmless(command))
+    # Every line is optional, so an answer that was cut short would look like an emptied server.
+    if not result.stdout.endswith("end=yes\n"):
+        raise Needed.DISK.refuse(remote.name, "the state of the server", describe_read(result, "an incomplete answer"))
+    server = _parse_server(remote, settings, result.stdout, asked_at)
     if server.is_running and server.has_data:
         answers = remote.run(server_command("ask_status", settings.server_dir, server.gateway)).stdout
         return _with_answers(server, answers)
@@ -343,7 +350,7 @@ def _complete(remote: Remote, server: Server, servers: Sequence[Server]) -> Serv
     # The highest one also shows a member that lacks writes: `sum_keys` gives it a checksum of its own.
     revision = max(peer.revision for peer in peers)
     result = remote.run(harmless(server_command("sum_keys", directory, server.gateway, str(revision))), seconds=70)
-    if result.exit:
+    if result.exit or not re.fullmatch(r"\d+ \d+", result.stdout.strip()):
         return replace(server, api=replace(server.api, error=f"it did not list its keys at revision {revision}"))
     return replace(server, checksum=result.stdout.strip())
 

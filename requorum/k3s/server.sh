@@ -28,6 +28,7 @@ describe_server() {
     print_server_nearby_data "$server_dir"
     print_server_newest_snapshot "$server_dir" "$snapshot_dir" "$node_name"
     print_server_certificates "$server_dir/tls/etcd"
+    echo end=yes
 }
 
 print_server_process() {

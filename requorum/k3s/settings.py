@@ -26,6 +26,7 @@ from requorum.remote import Remote
 from requorum.remote.probes.distributions import DISTRIBUTIONS, Distribution
 from requorum.remote.probes.files import PRINT_CONTENT, parse_files
 from requorum.remote.probes.pod_log import POD_LOGS
+from requorum.run.unknown import Needed
 
 QUOTA = "quota-backend-bytes"
 _SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "l": "log", "s": "server", "t": "token"}
@@ -303,7 +304,9 @@ def _parse_token_files(paths: Sequence[str], texts: Mapping[str, str]) -> dict[s
 def _read_unit(remote: Remote, unit: str) -> Service:
     listed = remote.run(f"systemctl show {shlex.quote(unit)} -p FragmentPath -p DropInPaths").stdout
     properties = dict(line.partition("=")[::2] for line in listed.splitlines())
-    paths = [properties.get("FragmentPath", ""), *properties.get("DropInPaths", "").split()]
+    if "FragmentPath" not in properties:
+        raise SettingsError(f"systemd did not describe {unit}. {Needed.SERVICE.value}")
+    paths = [properties["FragmentPath"], *properties.get("DropInPaths", "").split()]
     texts = _read_files(remote, shlex.join(paths))
     if not texts.get(paths[0]):
         raise SettingsError(f"{unit} is not installed, or is masked.")
@@ -326,7 +329,11 @@ def _read_unit(remote: Remote, unit: str) -> Service:
 def _read_files(remote: Remote, words: str) -> dict[str, str]:
     """Return the content of the files that some shell words name, in their order."""
     loop = f'shopt -s extglob nullglob\nLC_ALL=C\nfor path in {words}; do print_content "$path"; done'
-    files = parse_files(remote.run(f"#: read the server's settings\n{PRINT_CONTENT}{loop}").stdout)
+    output = remote.run(f"#: read the server's settings\n{PRINT_CONTENT}{loop}\necho end=yes").stdout
+    # A file that is left out of the answer would count as absent, and its settings would get their defaults.
+    if not output.endswith("end=yes\n"):
+        raise Needed.SETTINGS.refuse(remote.name, "the files with the server's settings", "an incomplete answer")
+    files = parse_files(output)
     # An unreadable file is not an absent one. It could override any setting.
     for path, reason in files.unreadable.items():
         raise SettingsError(f"{path} cannot be read: {reason}.")

@@ -1,11 +1,45 @@
-"""What a survey could not find out: a host that it did not reach, or a fact that it did not read."""
+"""What a survey could not find out: a host that it did not reach, or a fact that it did not read.
+
+Invariant: an answer that fails or cannot be parsed stops a recovery only if `Needed` lists its fact. Any other fact is
+then unknown. Neither kind is ever read as "absent" or "down".
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import Enum
 
 from requorum.remote import LoginRefusedError, RemoteError, UnreachableError
+from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError
 from requorum.remote.errors import LoginShellError, NoSessionError
+
+
+class Needed(Enum):
+    """The facts that protect data, on every deployment. Each value is the reason that a refusal gives."""
+
+    SETTINGS = "Without etcd's settings, Requorum could look for the data in the wrong place."
+    SERVICE = "Without knowing what starts etcd, Requorum cannot keep it from starting on stale data."
+    PROCESSES = "An etcd that runs unnoticed could be in a quorum, or have the only copy of deleted files."
+    DISK = "Without knowing what the disk has, Requorum could take a member with data for an emptied one."
+    DATA = "The data that could not be read may be the newest."
+    QUORUM = "A running member that could not be asked may be in a quorum that still accepts writes."
+    V2_KEYS = "A running member may have v2 keys that are only in its memory."
+    MARKER = "Without the recovery marker, Requorum could choose other data than an unfinished recovery has."
+    LOCK = "Without the state of the lock, two runs could change the same data at once."
+    API_SERVER = "A Kubernetes API server that is not restarted would act on objects that the recovered data lacks."
+    LOGIN = "Without the credentials, Requorum could not verify the rebuilt data."
+
+    def explain(self, advice: str) -> str:
+        """Return the advice for a refusal, after the reason."""
+        return f"{self.value}\n{advice}"
+
+    def refuse(self, host: str, expected: str, found: str, advice: str = NOT_UNDERSTOOD) -> NeededFactError:
+        """Return the error for an answer that does not give this fact."""
+        return NeededFactError(host, expected=expected, found=found, advice=self.explain(advice))
+
+
+class NeededFactError(UnexpectedOutputError):
+    """A fact that protects data could not be read."""
 
 
 class MissingFactError(Exception):

@@ -26,7 +26,7 @@ from requorum.run.diagnosis import RepairWork
 PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"
 RESTORED_PATH = "/var/lib/requorum/restored.json"
-COMMAND = f"{{ cat {PATH} 2>/dev/null && echo; }} || true"
+COMMAND = f"if [ -e {PATH} ]; then cat {PATH} || exit; echo; fi"
 _LEARNER = " learner"
 _SEPARATOR = "\n--- forced ---\n"
 BOTH_COMMAND = f"{COMMAND}; printf '\\n%s\\n' '{_SEPARATOR.strip()}'; {COMMAND.replace(PATH, FORCED_PATH)}"
@@ -318,5 +318,7 @@ def parse_both(output: str) -> tuple[Marker | None, Marker | None]:
 
 def parse_all(output: str) -> tuple[Marker | None, Marker | None, Marker | None]:
     """Parse the output of ALL_COMMAND into both markers and the record of the last restore. Raises as `parse` does."""
-    both, _, restored = output.partition(_RESTORED_SEPARATOR)
+    both, is_complete, restored = output.partition(_RESTORED_SEPARATOR)
+    if not is_complete:  # An answer that was cut short is neither a missing marker nor a damaged one.
+        raise ValueError("an incomplete list of the recovery markers")
     return (*parse_both(both), parse(restored, RESTORED_PATH))

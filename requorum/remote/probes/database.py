@@ -9,10 +9,12 @@ from collections.abc import Generator
 from requorum.etcd.storage.backend import Value, serve
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
-from requorum.remote import Remote
+from requorum.remote import Remote, RemoteError
 
 _GUESSED_BYTES = 1 << 20
 _ANY_FILE = ""
+_DD_FAILED = 1
+"""The exit status of dd if the file is missing or its disk reports an error."""
 _last_read: dict[tuple[str, str, str], list[Range]] = {}
 """The ranges of the latest read, by host, reader and path.
 
@@ -28,7 +30,7 @@ def read_database(
     The first round trip repeats the whole latest read, in its order. Its blocks are used for as long as the reader asks for
     the same ranges, so the reader still detects a concurrent write. No content is kept between reads.
 
-    Raises DataError if the database cannot be read, and RemoteError if the host does not respond.
+    Raises DataError if the database cannot be read, and RemoteError if the host gives no usable answer.
     """
     path = f"{snap}/{name}"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
@@ -40,9 +42,14 @@ def read_database(
     def fetch(wanted: list[Range]) -> list[bytes]:
         lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
         result = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
-        if result.exit != 0:
+        if result.exit == _DD_FAILED:
             raise DataError(f"{path} cannot be read: {result.stderr.strip()}")
-        return [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
+        # Any other failure, such as a killed or missing program, is no evidence against the database.
+        blocks = _decode_blocks(result.stdout) if result.exit == 0 else []
+        if len(blocks) != len(wanted):
+            found = result.stderr.strip() or f"other output, and exit status {result.exit}"
+            raise RemoteError(remote.name, expected=f"parts of {path}", found=found, advice="Rerun.")
+        return blocks
 
     def read(wanted: list[Range]) -> list[bytes]:
         asked.extend(wanted)
@@ -57,3 +64,11 @@ def read_database(
         _last_read[remote.name, kind, path] = asked
         _last_read[remote.name, kind, _ANY_FILE] = asked
     return value
+
+
+def _decode_blocks(output: str) -> list[bytes]:
+    """Return the block on each line; none if a line is not in base64."""
+    try:
+        return [base64.b64decode(line, validate=True) for line in output.splitlines()]
+    except ValueError:
+        return []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.shell import PodShell
@@ -40,7 +41,10 @@ def look_up_pod(temporary: TemporaryPods, survey: Survey, *, is_ready: bool) -> 
 def _look_up(shell: PodShell, host: str) -> str:
     """Return the error of a lookup. A timeout shows none, because a NetworkPolicy may drop the connection."""
     for seconds in ("0.5", "3"):
-        output = "\n".join(shell.run(f"{_CONNECT}; true", host, seconds))
+        try:
+            output = "\n".join(shell.run(f"{_CONNECT}; true", host, seconds))
+        except RemoteError:  # The journal has this error. It is no evidence against DNS, and no data depends on it.
+            return ""
         if failure := LOOKUP_FAILURE.search(output):
             return failure[0]
         if "dial tcp" in output:

@@ -20,6 +20,7 @@ from requorum.etcd.storage.v2_keys import V2_NODE, V2_WRITE
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.inspection.comparison import share_history
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input
+from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import BLOCK_SIZE, fetch_directories
 from requorum.statefulset.facts.objects import Workload
@@ -64,7 +65,15 @@ class Directories:
 
 
 def list_volume(shell: PodShell, directories: Directories) -> Listing:
-    return parse_listing(shell.run("describe.sh", *directories.arguments))
+    """Return where a member's files are, and the room beside them. Raises RemoteError."""
+    output = shell.run("describe.sh", *directories.arguments)
+    try:
+        return parse_listing(output)
+    except (KeyError, ValueError):
+        found = f"The pod has answered {' '.join(output)[:200]!r}."
+        raise UnexpectedOutputError(
+            shell.member, expected="a description of the volume", found=found, advice=NOT_UNDERSTOOD
+        ) from None
 
 
 def fetch_volume(shell: PodShell, listing: Listing, into: Path) -> set[str]:

@@ -25,6 +25,7 @@ from requorum.remote.probes.disk import Room
 from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.run.patroni.elections import Prospect
 from requorum.run.snapshots.source import SnapshotSource
+from requorum.run.unknown import Needed
 from requorum.statefulset.access.names import look_up_pod
 from requorum.statefulset.access.pod_files import read_certificates, read_clock
 from requorum.statefulset.access.pods import BRIEF_SECONDS, NotMountedError
@@ -301,4 +302,5 @@ class VolumeInspector:
 def _explain_unread(name: str, error: RemoteError) -> Problem:
     if isinstance(error, ProgramsMissingError):
         return error.problem
-    return Problem("data-not-read", name, f"Its volume could not be read. {as_sentence(error.found)}", error.advice)
+    summary = f"Its volume could not be read. {as_sentence(error.found)}"
+    return Problem("data-not-read", name, summary, Needed.DATA.explain(error.advice))

@@ -18,6 +18,8 @@ from requorum.etcd.tls.pem import certificates_of
 from requorum.etcd.versions import capabilities
 from requorum.inventory import EtcdAuth
 from requorum.offline.backups.snapshot_file import FileImage, read_users
+from requorum.remote import RemoteError
+from requorum.run.unknown import Needed
 from requorum.statefulset.access.credentials import choose_credentials
 from requorum.statefulset.access.pod_files import read_certificates
 from requorum.statefulset.access.shell import PodShell, load_script
@@ -50,10 +52,17 @@ def read_login(shell: PodShell, workload: Workload, auth: EtcdAuth | None, *, wi
     credentials = choose_credentials(auth, settings, workload.pod_spec)
     wants_own = with_password and not credentials.login
     script = ["sh", "-c", load_script("login.sh"), "login", credentials.cert, credentials.key, "yes" * wants_own]
+    expected = "the credentials in the pod"
+    try:
+        output = shell.run("etcdctl.sh", *script, stdin=credentials.stdin)
+    except RemoteError as error:
+        raise Needed.LOGIN.refuse(shell.member, expected, error.found, error.advice) from None
     answers = {}
-    for line in shell.run("etcdctl.sh", *script, stdin=credentials.stdin):
+    for line in output:
         name, _, value = line.partition(" ")
         answers[name] = value
+    if not {"etcdctl", "cert"} <= answers.keys():  # The answer is not quoted, because it may have a password.
+        raise Needed.LOGIN.refuse(shell.member, expected, "an incomplete answer")
     user, _, password = (credentials.login or answers.get("login", "").encode()).partition(b":")
     login = Login(bool(answers["etcdctl"]), user.decode(), password)
     path = answers["cert"]
