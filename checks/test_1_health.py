@@ -127,6 +127,8 @@ def test_certificates(host: Host, authority: Authority) -> None:
     with postcondition("clients and peers trust the certificates today"):
         note_each(authority.expired_client_notes(host.etcd))
         require(host.etcd.certificate_problems())
+        if host.facts.certificates.is_unread:
+            skip("The certificates could not be read.")
         if not host.facts.certificates.files:
             skip(NO_CERTIFICATES)
     with postcondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):

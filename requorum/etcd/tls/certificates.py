@@ -121,6 +121,8 @@ class Certificates:
     """The kinds that a repair is going to replace. They count as correct. The survey itself never sets this."""
     rejected: tuple[str, ...] = ()
     """The kinds whose files have changed since etcd started, and with which a TLS connection to it fails."""
+    is_unread: bool = False
+    """The files could not be inspected, so nothing is known to be wrong with them."""
 
     def file(self, setting: str) -> CertificateFile | None:
         return next((file for file in self.files if file.setting == setting), None)
@@ -140,6 +142,8 @@ class Certificates:
         `but` lists the kinds (`server`, `peer`) that Requorum is about to issue. Their certificates and keys are not
         checked, and their CA files may be missing.
         """
+        if self.is_unread:
+            return []
         replaced_kinds = {*but, *self.renewed}
         outgoing = self._separate_outgoing_pairs()
         problems = _explain_unreadable(host, conf, self._find_unreadable(replaced_kinds, outgoing))
@@ -363,6 +367,9 @@ def check_purpose(
             summary = f"{path} is not valid for {name}. Its SAN lists {', '.join(sorted(listed)) or 'nothing'}."
             problems.append(Problem("certificate-name-missing", host, summary, replacement_advice()))
     return problems
+
+
+UNREAD = Certificates((), is_unread=True)
 
 
 def trust_mismatch(own: Certificates, own_name: str, other: Certificates, other_name: str) -> list[Problem]:

@@ -131,6 +131,8 @@ class HostFacts:
     """Whether it reaches the other members. They are probed only if a running member should have a leader and has none."""
     companions: tuple[str, ...] = field(default=(), compare=False)
     """The names of the other programs that a stop of etcd also stops."""
+    unknown: Mapping[str, str] = field(default_factory=dict)
+    """Why a fact could not be read, by its name. Its field then has an empty value, which does not mean "absent"."""
 
     @property
     def hung_process(self) -> Process | None:

@@ -48,6 +48,7 @@ def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], .
     if facts.data is not None:
         rows.append(("on disk", facts.data.error or facts.data.description))
     rows += shared
+    rows += [("unknown", f"{fact}: {reason}") for fact, reason in facts.unknown.items()]
     if facts.forced_by:
         recovery, unseen = facts.forced_by.recovery, ", ".join(facts.forced_by.unseen)
         if _is_force_pending(facts):
@@ -90,6 +91,8 @@ def _describe_v2(facts: HostFacts) -> str:
         return "; ".join(("served", *(facts.v2.differences(facts.api.members))))
     if not facts.enables_v2:
         return f"disabled (from etcd 3.4 on, it needs {facts.conf.spell('enable-v2')})"
+    if "v2" in facts.unknown:
+        return "enabled; its state is unknown"
     if facts.v2.there and not facts.v2.supports_v2:
         return "enabled, but the etcdctl on this host does not support it; install the etcdctl of this etcd release"
     if facts.v2.asked:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import time
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
@@ -190,6 +192,8 @@ class Machine:
     """When the control node asked for `clock`, by its own clock; 0 if that is unknown."""
     answer_seconds: float = field(default=0.0, compare=False)
     """How long the answer took to arrive. `clock` was read at some moment within that time."""
+    is_clock_unknown: bool = False
+    """The host did not tell its time. `clock` is then the control node's, and is compared with no other."""
     uptime: float = field(default=0.0, compare=False)
     """The seconds since the host was booted; 0 if that is unknown."""
 
@@ -213,6 +217,8 @@ class Machine:
 
     def seconds_ahead_of(self, other: Machine) -> float:
         """Return how far this host's clock is certain to be ahead of another's, which was read at another time."""
+        if self.is_clock_unknown or other.is_clock_unknown:
+            return 0.0
         if not (self.asked_at and other.asked_at):
             return self.clock - other.clock
         return self._offset_range.relative_to(other._offset_range).certain
@@ -220,7 +226,7 @@ class Machine:
     @property
     def clock_offset(self) -> float:
         """How far this host's clock is certain to be ahead of the control node's; 0 if that is unknown."""
-        return self._offset_range.certain if self.asked_at else 0.0
+        return self._offset_range.certain if self.asked_at and not self.is_clock_unknown else 0.0
 
     @property
     def _offset_range(self) -> ClockOffset:
@@ -269,6 +275,19 @@ def _split(text: str, by: str) -> tuple[str, ...]:
     return tuple(part for part in text.split(by) if part)
 
 
+def _parse_number(text: str) -> float | None:
+    return float(text) if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text) else None
+
+
+def _parse_free(values: Mapping[str, str], place: str, provisions: Provisions) -> int:
+    """Return the free bytes that df has reported, or else those that the first survey had from stat."""
+    printed = values[f"{place}_free"]
+    disk = provisions.disk(place)
+    if disk and not printed.isdecimal():
+        return disk.room.free
+    return int(printed)
+
+
 def parse(output: str, known: Machine | None = None) -> Machine:
     """Parse the output of `command`. Versions that were not requested are taken from `known`.
 
@@ -280,22 +299,25 @@ def parse(output: str, known: Machine | None = None) -> Machine:
         tools["etcd_from"] = "host" if known.uses_host_binary else "assumed" if known.tools_assumed else ""
         values = tools | values
     try:
+        clock = _parse_number(values["clock"])
+        provisions = known.provisions if known else requirements.parse(output)
         return Machine(
             uid=int(values["uid"]),
             hostname=values["hostname"],
             machine_id=values["machine"],
             boot_id=values["boot"],
-            clock=float(values["clock"]),
-            uptime=float(values.get("uptime") or 0),
+            clock=time.time() if clock is None else clock,
+            is_clock_unknown=clock is None,
+            uptime=_parse_number(values.get("uptime", "")) or 0.0,
             ports=parse_ports(values["ports"]),
             etcd_version=values["etcd"],
             etcdctl_version=values["etcdctl"],
-            data_free=int(values["data_free"]),
+            data_free=_parse_free(values, "data", provisions),
             data_used=int(values["data_used"] or 0),
             data_exists=values["data_there"] == "yes",
             data_entries=_split(values["data_entries"], "/"),
             data_has_wal=int(values["data_wal"] or 0) > 0,
-            backup_free=int(values["backup_free"]),
+            backup_free=_parse_free(values, "backup", provisions),
             unwritable=_split(values["unwritable"], "//"),
             saved_segment=values.get("kept_log", ""),
             ran_after_commit=tuple(values.get("ran_logs", "").split()),
@@ -327,7 +349,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             etcdutl_version=values.get("etcdutl", ""),
             tools_assumed=values.get("etcd_from") == "assumed",
             listeners=known.listeners if known else parse_listeners(output),
-            provisions=known.provisions if known else requirements.parse(output),
+            provisions=provisions,
         )
     except (KeyError, ValueError) as error:
         raise ValueError(f"expected machine facts, found {output[:300]!r} ({error!r})") from None

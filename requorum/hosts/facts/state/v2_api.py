@@ -33,7 +33,7 @@ WITH_HEALTH_COMMAND = _HEADING + assign(with_health=True) + _READ
 DENIED = "Insufficient credentials"
 """In the error for a request that v2 authentication refuses."""
 
-_MEMBER = re.compile(r"([0-9a-f]+)(?:\[unstarted\])?: (?:name=(\S*) )?peerURLs=(\S*)(?: clientURLs=(\S*))?.*")
+_MEMBER = re.compile(r"([0-9a-f]+)(?:\[unstarted\])?: (?:name=(.*?) )?peerURLs=(\S*)(?: clientURLs=(\S*))?.*")
 _FLAG = re.compile(r"--?enable-v2(?:=(\w+))?(?![\w-])")
 
 

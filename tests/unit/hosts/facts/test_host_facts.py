@@ -230,10 +230,21 @@ def test_emptied_machine_has_a_directory_and_no_wal() -> None:
 @pytest.mark.parametrize("instead", [None, "none"])
 def test_machine_without_a_value_is_an_error(gone: str, instead: str | None) -> None:
     lines = [found for found in printed("healthy", "machine").splitlines() if not found.startswith(gone + "=")]
-    if instead is not None and gone not in ("boot", "ports"):
+    if instead is not None and gone not in ("boot", "ports", "clock"):
         lines.append(f"{gone}={instead}")
     with pytest.raises(ValueError, match="expected machine facts"):
         machine.parse("\n".join(lines))
+
+
+@pytest.mark.parametrize("value", ["", "cannot execute", "nan"])
+def test_a_machine_does_without_date_and_df(value: str) -> None:
+    output = printed("healthy", "machine") + "disk=data 1 0 10 4096 9 9 20 10\ndisk=backup 2 0 5 4096 9 9 20 5\n"
+    intact = replace(machine.parse(output), asked_at=1.0)
+    output += "".join(f"{key}={value}\n" for key in ("clock", "uptime", "data_free", "backup_free"))
+    spoiled = replace(machine.parse(output), asked_at=1.0)
+    assert (spoiled.data_free, spoiled.backup_free) == (40960, 20480)
+    assert spoiled.is_clock_unknown
+    assert spoiled.clock_offset == spoiled.seconds_ahead_of(intact) == intact.seconds_ahead_of(spoiled) == 0
 
 
 def test_the_backup_directory_is_quoted() -> None:
