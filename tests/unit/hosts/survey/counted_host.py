@@ -53,7 +53,8 @@ class Counted(LocalShell):
             return Output(
                 0, f"runtime=service etcd.service\nunit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n", ""
             )
-        said = self.said.get(fact, {"exit": 0, "stdout": "", "stderr": ""})
+        nothing = printed("healthy")["mark"] if fact == "mark" else {"exit": 0, "stdout": "", "stderr": ""}
+        said = self.said.get(fact, nothing)
         text = str(said["stdout"]).replace("/var/lib/etcd", str(self.data))
         return Output(int(said["exit"]), text, str(said["stderr"]), stdout_bytes=text.encode())
 
