@@ -44,7 +44,7 @@ class LossKind(Enum):
     UNVERIFIED_VOTER = Needs("Writes of an added member that may have started after all", flags_or_keys=_BOTH)
     DIVERGED_MEMBER = Needs("Writes of a member that differs from those that stay", flags_or_keys=_ACCEPT_LOSS)
     DAMAGED_MEMBER = Needs(
-        "Readable writes that only a damaged or retired member on a host has", flags=_ACCEPT_LOSS, or_remembered=True
+        "Readable writes that only a damaged or lost member on a host has", flags=_ACCEPT_LOSS, or_remembered=True
     )
     UNREADABLE_DATA = Needs("Unreadable data that may have the only copy of a write", flags=_BOTH)
     MISPLACED_DATA = Needs("Data outside the data directory", flags=_BOTH)
@@ -111,6 +111,17 @@ class Consent:
     def is_lost(self, name: str) -> bool:
         """Return whether the operator has declared this host, pod or member lost."""
         return self.allows(LossKind.LOST_HOST, naming=[name])
+
+    def keeps_stopped(self, name: str) -> bool:
+        """Return whether `--lost` names this host or pod, so that the run must not start it or let it join.
+
+        The key `lost` does not go that far. It may be left from another outage, and a host that is back rejoins.
+        """
+        return name in self.flags.lost
+
+    def gives_up_unreadable(self, name: str) -> bool:
+        """Return whether the operator does without whatever cannot be read on a host. What can be read still counts."""
+        return self.is_lost(name) or name in self.flags.replace
 
     def ask_for(self, kinds: Collection[LossKind]) -> Decisions:
         """Return the flags that these losses need; none if the operator has consented to all of them."""

@@ -96,6 +96,11 @@ def plain(mode: str, decisions: Decisions = UNDECIDED, *, renew_certificates: bo
     return replace(request, renew_certificates=renew_certificates).command(mode)
 
 
+def instead(mode: str, decisions: Decisions) -> str:
+    """Return the command for this run's work with these decisions in place of its own, ready to paste."""
+    return replace(_current, decisions=decisions, restore=_current.restore_as_typed or _current.restore).command(mode)
+
+
 def again(adding: Decisions) -> str:
     """Return the operator's command line with more flags, ready to paste. They replace any that they contradict."""
     kept, words = [], iter(_without_path(typed()))

@@ -46,7 +46,7 @@ def may_advise(decisions: Decisions, evidence: Evidence | None) -> bool:
     """Return whether Requorum may print a command with these flags. Every `Problem` passes its advice through this gate."""
     if decisions.lost and evidence not in (Evidence.UNREACHABLE_HOST, Evidence.DAMAGED_DATA, Evidence.MISSING_DATA):
         return False
-    if decisions.replace and evidence not in (Evidence.DAMAGED_DATA, Evidence.CONFLICTING_DATA):
+    if decisions.replace and evidence not in (Evidence.DAMAGED_DATA, Evidence.MISSING_DATA, Evidence.CONFLICTING_DATA):
         return False
     if decisions.survivor or decisions.accept_loss:
         return evidence is not None

@@ -151,10 +151,11 @@ class Instructions:
     def _restore(self) -> Stage:
         target = self._anchor
         settings = target.settings
-        others = self._servers(self.work.rejoins)
+        others = self._servers((*self.work.rejoins, *self.work.lost))
         upload = f"/var/tmp/requorum-{self.work.snapshot_sha256[:12]}.db"
         log = target.locate_reset_log(self.work.snapshot_sha256)
         blocks = [format_block("", [self._upload(target.name, self.work.snapshot, upload)])]
+        blocks += self._disable_lost()
         for server in others:
             blocks.append(format_block(server.name, self._set_aside(server, self._point(server, target))))
         commands = [
@@ -235,6 +236,9 @@ class Instructions:
         if work.removals:
             blocks.append(format_block(anchor.name, [_save_snapshot(anchor)]))
             purpose.append(f"Take a snapshot, and remove these members: {member_names(work.removals)}.")
+        blocks += self._disable_lost()
+        if work.lost:
+            purpose.append(f"Keep {', '.join(work.lost)} stopped, also at boot.")
         for server in joiners:
             preparation = self._point(server, anchor, self._servers(work.kept))
             blocks.append(format_block(server.name, self._set_aside(server, preparation)))
@@ -288,9 +292,16 @@ class Instructions:
 
     # The commands for one server
 
+    def _disable_lost(self) -> list[str]:
+        """Return the blocks that keep the servers which are declared lost from serving a second cluster."""
+        blocks = []
+        for server in self._servers(self.work.lost):
+            blocks.append(format_block(server.name, [f"systemctl disable {server.settings.unit}", *_stop(server)]))
+        return blocks
+
     def _guard_rejoining(self) -> list[str]:
         """Return the blocks that stop the servers which rejoin later, and keep those without data from bootstrapping."""
-        blocks = []
+        blocks = self._disable_lost()
         for server in self._servers(self.work.rejoins):
             commands = _stop(server)
             if not server.has_data and not server.settings.join_url:

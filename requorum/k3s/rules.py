@@ -7,10 +7,10 @@ member that may have newer data was then read or declared lost.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import chain
+from itertools import chain, filterfalse
 
 from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
@@ -52,15 +52,30 @@ class Judge:
     def diagnose(self, given: Given | None) -> Diagnosis:
         """Return the verdict with its `Work`. `given` is the snapshot that `--restore` names."""
         refuse_if(findings.check_survey(self.survey, self.inventory))
-        renewals = [server for server in self.survey.servers.values() if server.needs_renewal]
+        renewals = [server for server in self._staying if server.needs_renewal]
         if renewals:  # Nothing else is known until they can be asked.
             return self._renew(renewals)
+        if not self._staying:
+            summary = "Every server that was reached is declared lost."
+            raise RefusalError([Problem("no-host-reachable", "", summary, "Bring up a server that is to stay.")])
         diagnosis = self._judge(given)
         if not diagnosis.possible_loss:
             return diagnosis
         # "None" needs evidence from every member, whatever the work is.
         loss = replace(diagnosis.possible_loss, uninspected=tuple(self._find_missing(self._members)))
         return replace(diagnosis, possible_loss=loss)
+
+    @cached_property
+    def _staying(self) -> list[Server]:
+        """The servers that may be started. The data of the others counts too."""
+        consent = self.inventory.consent
+        return [server for name, server in self.survey.servers.items() if not consent.keeps_stopped(name)]
+
+    def _list_rejoins(self, names: Iterable[str]) -> tuple[str, ...]:
+        return tuple(filterfalse(self.inventory.consent.keeps_stopped, names))
+
+    def _list_lost(self) -> tuple[str, ...]:
+        return tuple(filter(self.inventory.consent.keeps_stopped, self.survey.servers))
 
     def _renew(self, servers: Sequence[Server]) -> Diagnosis:
         problems = tuple(map(findings.describe_expired, servers))
@@ -120,6 +135,8 @@ class Judge:
 
     def _find_fault(self, server: Server) -> Problem | None:
         kept = self._kept
+        if self.inventory.consent.keeps_stopped(server.name):
+            return Problem("member-declared-lost", server.name, "`--lost` names this server.")
         if self.inventory.host(server.name).replace:
             return Problem("replacement-requested", server.name, "`--replace` names this server.")
         if any(server in copy.servers for copy in kept.discarded):
@@ -184,11 +201,12 @@ class Judge:
             return bool(self._serving)
         if len(self._serving) >= quorum_of(len(voters)):
             return True
-        # `--replace` must not turn a serving cluster into one that needs a restore.
-        replaced = [name for name in leaving if self.inventory.host(name).replace]
+        # `--replace` and `--lost` must not turn a serving cluster into one that needs a restore.
+        replaced = [name for name in leaving if self.inventory.host(name).replace or name in self._list_lost()]
         if replaced:
             summary = f"Without {', '.join(replaced)}, too few servers would be left for a quorum."
-            remedy = "Leave out `--replace`, and bring the other servers back first."
+            flag = "--lost" if set(replaced) & set(self._list_lost()) else "--replace"
+            remedy = f"Leave out `{flag}`, and bring the other servers back first."
             raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
         return False
 
@@ -239,7 +257,7 @@ class Judge:
         self.verdict = Verdict.RESTARTABLE
         work = self._plan_starts()
         # A server that rejoins later is stopped first, because it could bootstrap or serve a second cluster.
-        has_server_to_stop = any(self.survey.servers[name].is_running for name in work.rejoins)
+        has_server_to_stop = work.stops or any(self.survey.servers[name].is_running for name in work.rejoins)
         if work.starts or work.alarms or has_server_to_stop:
             loss = self._describe_loss("A majority has its data.")
             return Diagnosis(self.verdict, (), possible_loss=loss, down=True).with_plan(work)
@@ -270,7 +288,9 @@ class Judge:
             findings=tuple(problems),
             kept=tuple(server.name for server in kept),
             starts=tuple(server.name for server in starts),
-            rejoins=tuple(self._faults),
+            rejoins=self._list_rejoins(self._faults),
+            lost=self._list_lost(),
+            stops=tuple(name for name in self._list_lost() if self.survey.servers[name].is_running),
             enlarged=tuple(enlarged),
             alarms=tuple(alarms),
             size=size,
@@ -430,8 +450,16 @@ class Judge:
                 Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so the members' keys may differ.")
             )
         token = self._find_token(read_token_digests(newest.inspection))
-        rejoins = tuple(name for name in self.survey.servers if name != newest.server.name)
-        work = Work(findings=tuple(problems), kept=(newest.server.name,), rejoins=rejoins, token=token, salvage=salvage)
+        # The salvage reads the files of a lost server too, but another one restores the result.
+        target = newest.server if newest.server in self._staying else self._choose_target(token)
+        work = Work(
+            findings=tuple(problems),
+            kept=(target.name,),
+            rejoins=self._list_rejoins(name for name in self.survey.servers if name != target.name),
+            lost=self._list_lost(),
+            token=token,
+            salvage=salvage,
+        )
         loss = Loss(salvage.loss) or Loss(why_none="The servers' files have every acknowledged write.")
         meaning = ""
         has_failed_servers = bool(self._faults or self.survey.unreachable)
@@ -472,7 +500,8 @@ class Judge:
         salvage = restoring.prepare_given(given, self.inventory.backup.identities, bumps=bumps)
         work = Work(
             kept=(target.name,),
-            rejoins=tuple(name for name in self.survey.servers if name != target.name),
+            rejoins=self._list_rejoins(name for name in self.survey.servers if name != target.name),
+            lost=self._list_lost(),
             size=snapshot.size,
             token=token,
             salvage=salvage,
@@ -493,7 +522,7 @@ class Judge:
             has_token = bool(token and server.accepted_token and server.accepted_token.fits(token))
             return is_named, has_token, revisions.get(server.name, 0)
 
-        return max(self.survey.servers.values(), key=rank)
+        return max(self._staying, key=rank)
 
     @property
     def _bumps(self) -> bool:

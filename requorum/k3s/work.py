@@ -31,6 +31,10 @@ class Work:
     """The servers that keep their data, or the one that restores the snapshot. The others join the first."""
     starts: tuple[str, ...] = ()
     rejoins: tuple[str, ...] = ()
+    lost: tuple[str, ...] = ()
+    """The reached servers that `--lost` names. They are stopped and disabled, and do not rejoin."""
+    stops: tuple[str, ...] = ()
+    """Those of them that are still running."""
     removals: tuple[Member, ...] = ()
     enlarged: tuple[str, ...] = ()
     """The servers that restart with a larger quota."""
@@ -54,5 +58,5 @@ class Work:
         return bool(self.salvage or self.snapshot)
 
     def __bool__(self) -> bool:
-        on_servers = (self.starts, self.rejoins, self.enlarged, self.renewals, self.cleanups)
+        on_servers = (self.starts, self.rejoins, self.enlarged, self.renewals, self.cleanups, self.stops)
         return self.restores or any((*on_servers, self.removals, self.alarms))

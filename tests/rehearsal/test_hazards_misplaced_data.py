@@ -67,7 +67,7 @@ def _follow(lab: Lab, refusal: Done, writes: list[Write]) -> None:
 def test_data_moved_aside_by_hand_is_put_back(past3: Lab) -> None:
     writes = _behind(past3)
     in_parallel(lambda host: past3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
-    done = refused(past3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--lost"])
+    done = refused(past3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--replace"])
     _follow(past3, done, writes)
 
 

@@ -111,7 +111,7 @@ def test_next_run_forces_if_too_few_members_have_started(lab3: Lab) -> None:
     writes = stop_with_torn_page(lab3, "etcd-0", LOST)
     empty(lab3, ["etcd-2"])
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=["has to be replaced"])
-    done = run(lab3, "--lost", "etcd-0.example.com")  # Its WAL may have one more election than that of etcd-1.
+    done = run(lab3, "--replace", "etcd-0.example.com")  # Its WAL may have one more election than that of etcd-1.
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["Survivor: etcd-1.example.com"])
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []

@@ -117,7 +117,7 @@ def _check_lost_names(inventory: Inventory, survey: Survey, once_lost: Sequence[
     if not names or not reached_hosts(survey):
         return
     # An earlier run may have removed the member. Its name stays valid, so that the command can be repeated.
-    lost_earlier = _find_lost_in_markers(survey) | set(once_lost)
+    lost_earlier = find_lost_in_markers(survey) | set(once_lost)
     valid = {name_for_flag(member, survey) for member in _hostless(inventory, survey)}
     for name in names:
         if name in lost_earlier or _members_named(name, inventory, survey):
@@ -125,7 +125,7 @@ def _check_lost_names(inventory: Inventory, survey: Survey, once_lost: Sequence[
     resolve_decisions(inventory, inventory.decisions, valid)
 
 
-def _find_lost_in_markers(survey: Survey) -> set[str]:
+def find_lost_in_markers(survey: Survey) -> set[str]:
     """Return what `--lost` has named in any recovery or restore that the hosts have a record of."""
     names: set[str] = set()
     for facts in reached_hosts(survey):
@@ -312,6 +312,8 @@ def _is_still_lost(before: HostSeen | None, now: HostSeen | None) -> bool:
         return False  # The host has returned or has gone since, which the operator could not know.
     if _has_rejoined(before, now):
         return False  # The flag was meant for the old member.
+    if before.data_of and now.data_of == before.data_of:
+        return True  # Its member has run until it was fenced. The diagnosis asks if that has left writes behind.
     return not _has_more_data(before, now)
 
 

@@ -40,31 +40,39 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
     lines, away = [f"Left out {short_names(names, run)}: {reason}" for reason, names in reasons.items()], []
     lines += ["Then run the same command again."] if reasons else []
     emptied = []
+    lost = list(filter(run.inventory.consent.keeps_stopped, missing))
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
-        if isinstance(host, EmptiedHost):
+        again = "the command without `--lost`" if name in lost else "the same command again"
+        if name in lost and name in run.reached:
+            lines.append(
+                f"{short_names([name], run)} is declared lost and stays fenced. "
+                f"If it is retired, remove it from the inventory. To let it join, run {again}."
+            )
+        elif isinstance(host, EmptiedHost) and name not in lost:
             emptied.append(host)
         elif isinstance(host, HostWithoutMember) and host.folders:
             lines += [
                 f"{short_names([name], run)} is NOT FENCED, and still has its old data in {', '.join(host.folders)}.",
                 "Keep etcd from starting there, also at boot. If the host is retired, remove it from the inventory.",
-                "To let it join, restore or correct its definition of etcd, and run the same command again.",
+                f"To let it join, restore or correct its definition of etcd, and run {again}.",
             ]
         elif isinstance(host, HostWithoutMember):
             lines += [
                 f"{short_names([name], run)} is NOT FENCED. It {NO_MEMBER}: {sentence(host.reason)}",
                 "Keep etcd from starting there, also at boot, because it could bootstrap an empty cluster.",
                 host.advice,
-                "Then run the same command again, so that the host joins.",
+                f"Then run {again}, so that the host joins.",
             ]
         elif isinstance(host, UnreachableHost) and host.alive:
             who = f"The jump host of {short_names([name], run)}" if host.jump else short_names([name], run)
             lines.append(f"{who} responds, but the host could not be inspected: {sentence(host.reason)}")
-            lines += [sentence(host.advice), "Then run the same command again."]
+            lines += [sentence(host.advice), f"Then run {again}."]
         else:
             away.append(name)
     if away:
-        lines.append(f"Run the same command when {short_names(away, run)} {_is_or_are(away)} back.")
+        command = "the command without `--lost`" if set(away) & set(lost) else "the same command"
+        lines.append(f"Run {command} when {short_names(away, run)} {_is_or_are(away)} back.")
     if excluded:
         lines.append(f"`rejoin` in the inventory excludes {short_names(excluded, run)}.")
     if emptied:

@@ -95,6 +95,8 @@ def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
         "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
     )
     yield from without_member(run)
+    lost = list(filter(run.inventory.consent.keeps_stopped, diagnosis.others))
+    yield from about(lost, "Left out", "A host that is declared lost keeps its files, and will not rejoin.")
     left_out = [name for name in diagnosis.missing if any(problem.host == name for problem in diagnosis.left_out)]
     yield from about(left_out, "Left out", "The cluster will serve without such a host until a later run lets it join.")
     yield from ((REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)

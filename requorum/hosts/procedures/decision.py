@@ -18,6 +18,7 @@ from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.manual_edits import check_runbook_knows_runtime
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import without_login
 from requorum.hosts.procedures.joiners import leave_out_unfit
@@ -80,6 +81,7 @@ def conclude(run: Run, found: HostDiagnosis) -> HostDiagnosis:
         found = procedure.knowing(found).conclude(found)
     for follow_up in FOLLOW_UPS:
         found = follow_up(run.with_diagnosis(found))
+    found = found.refused(check_lost_stay_stopped(run.inventory, run.survey, found))
     return _without_needless_force(run, found)
 
 

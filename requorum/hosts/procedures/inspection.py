@@ -13,7 +13,7 @@ from requorum.common.wording import as_sentence, lines, set_lost
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
-from requorum.hosts.diagnosis.remembered import recall_decisions
+from requorum.hosts.diagnosis.remembered import find_lost_in_markers, recall_decisions
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
 from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
@@ -31,6 +31,7 @@ from requorum.hosts.survey.describe import (
     leader_lost_at,
     member_state,
 )
+from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.surveyor import Attempt, IdleHostError, ReprovisionedError, UndiscoveredError
 from requorum.inventory.amend import advise_hosts_block
 from requorum.run.diagnosis import SETTLE_SECONDS
@@ -135,7 +136,10 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
             run.inspect_hosts()
             if not (run.unanswered and may_go_ahead and _can_go_ahead(run)):
                 run.finish_dials()
-            break
+            retired = _find_retired_earlier(run)
+            if not retired:
+                break
+            run.surveyor = replace(run.surveyor, lost=run.surveyor.lost.union(retired))
         except UndiscoveredError as error:
             attempts = error.attempts or {error.host: error}
             for name, attempt in attempts.items():
@@ -158,10 +162,20 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     if undeclared or is_only_emptied:
         errors = list(undeclared.values())
         outlook = ""
-        if not is_only_emptied and all(may_be_reprovisioned(error, run.surveyor.hints) for error in errors):
+        has_data = any(_list_folders(run, error.host) for error in errors)
+        is_blank = not has_data and all(may_be_reprovisioned(error, run.surveyor.hints) for error in errors)
+        if is_blank and not is_only_emptied:
             outlook = _advise_going_without(run, errors)
         raise _ask(run, {**run.survey, **undeclared}, outlook)
     return recalled.notes
+
+
+def _find_retired_earlier(run: Run) -> list[str]:
+    """Return the hosts that an unfinished recovery has declared lost, and that the survey has to treat as retired."""
+    if not any(facts.marker for facts in run.reached.values()):
+        return []
+    remembered = find_lost_in_markers(run.survey) - run.surveyor.lost
+    return [name for name, facts in run.reached.items() if name in remembered and as_retired(facts)]
 
 
 def _may_be_lost(error: IdleHostError, attempts: Mapping[str, Attempt]) -> bool:
@@ -170,6 +184,11 @@ def _may_be_lost(error: IdleHostError, attempts: Mapping[str, Attempt]) -> bool:
         return True
     reached = [facts for facts in attempts.values() if isinstance(facts, HostFacts)]
     return any(facts.marker or error.has_no_definition for facts in reached)
+
+
+def _list_folders(run: Run, name: str) -> tuple[str, ...]:
+    facts = run.survey.get(name)
+    return facts.folders if isinstance(facts, HostWithoutMember) else ()
 
 
 def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> UnansweredError:
@@ -211,7 +230,7 @@ def _advise_on_losing(run: Run, error: UndiscoveredError) -> str:
         return ""
     extra = " ".join(describe_extra_writes(copy, with_keys=True) for copy in facts.left_behind)
     if extra:
-        outcome = f"{extra} The cluster would not have them."
+        outcome = f"{extra} That run shows how to keep them."
     else:
         outcome = f"The other members have every write that is in {', '.join(facts.folders)}."
     return f"If {name} was retired, {set_lost(name)} to go on without it. {outcome} Otherwise:"

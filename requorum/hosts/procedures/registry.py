@@ -103,8 +103,24 @@ def repairable_faults(run: Run) -> tuple[Problem, ...]:
     return tuple(replace(fault, remedy=remedy) for fault in faults)
 
 
+_NEEDED_ONLY_TO_START = (
+    "config-not-editable",
+    "config-not-read",
+    "config-setting-missing",
+    "data-inaccessible",
+    "etcd-missing",
+    "etcd-version-unsupported",
+    "etcdctl-lacks-v2",
+    "etcdctl-missing",
+    "launcher-deletes-data",
+    "port-in-use",
+)
+"""The problems that do not matter on a host that `--lost` names. It is only fenced, and its data stays where it is."""
+
+
 def uncorrected(run: Run, problems: list[Problem]) -> list[Problem]:
     """Return the preflight problems that no repair of this run corrects, and for which it leaves no host out."""
     corrected = {(code, host) for one in Procedures(run).repairs for code in one.corrects for host in one.work.hosts}
     corrected |= {(problem.code, problem.host) for problem in run.current_diagnosis.left_out}
+    corrected |= {(code, host) for host in run.inventory.decisions.lost for code in _NEEDED_ONLY_TO_START}
     return [problem for problem in problems if (problem.code, problem.host) not in corrected]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from requorum.common import bundle
@@ -10,7 +10,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import rerun_with
 from requorum.etcd.alarms import CORRUPT
-from requorum.hosts.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, REQUESTED
+from requorum.hosts.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, DECLARED_LOST, REQUESTED
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
@@ -70,12 +70,12 @@ class ReplaceMembers(Repair):
         )
 
     def _unavailable(self, found: HostDiagnosis) -> Iterator[Problem]:
-        """Yield what a runbook without the steps cannot do. Its ordinary steps do replace a member that is declared lost."""
+        """Yield what a runbook without the steps cannot do. Its ordinary steps do remove a member that is declared lost."""
         reasons = {one.host: f"{one.reason} {one.evidence}".strip() for one in found.replaced}
         for host in self.run.inventory.etcd.hosts:
             if host.name in reasons and not host.lost:
                 lost = Decisions(lost=(host.name,))
-                remedy = f"To replace it, {rerun_with(lost)}."
+                remedy = f"To remove it, {rerun_with(lost)}. A later run without that flag lets the host rejoin."
                 yield Problem("data-damaged", host.name, reasons[host.name], remedy, lost, Evidence.DAMAGED_DATA)
             elif host.replace and host.name in found.members:
                 summary = f"It cannot be replaced, because this runbook lacks {self.steps_file}."
@@ -87,7 +87,7 @@ class ReplaceMembers(Repair):
         for one in self.run.current_diagnosis.replaced:
             if one.reason in (DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED):
                 yield Problem("members-differ", one.host, one.reason)
-            elif one.reason != REQUESTED:
+            elif one.reason not in (REQUESTED, DECLARED_LOST):
                 yield Problem("data-damaged", one.host, f"{one.reason} {one.evidence}".strip())
 
     def explain_verdict(self) -> str:
@@ -95,20 +95,26 @@ class ReplaceMembers(Repair):
         found, reached = self.run.diagnosis, self.run.reached
         replaced = found.replaced if found and found.verdict is Verdict.DEGRADED else ()
         if any(reached[one.host].api.is_healthy for one in replaced):
-            return "The cluster has quorum, but a member has to be replaced."
+            fate = "replaced" if self._rejoining(one.host for one in replaced) else "removed"
+            return f"The cluster has quorum, but a member has to be {fate}."
         return super().explain_verdict()
+
+    def _rejoining(self, hosts: Iterable[str]) -> list[str]:
+        return [name for name in hosts if not self.run.inventory.consent.keeps_stopped(name)]
 
     def describe(self) -> str:
         return "Its data will be backed up, and the host will get a new member."
 
     def consequences(self) -> Iterator[Item]:
         for one in self.run.current_diagnosis.replaced:
-            yield "Replace", f"{one.host}. {one.reason} {self.describe()}"
+            if not self.run.inventory.consent.keeps_stopped(one.host):
+                yield "Replace", f"{one.host}. {one.reason} {self.describe()}"
         if self._has_alarm:
             yield "Alarm", "The CORRUPT alarm will be disarmed once all remaining members have the same data."
 
     def results(self) -> Iterator[Item]:
-        if self.work.details or self.run.current_diagnosis.replaced:
-            yield "replaced", ", ".join(self.work.hosts)
+        replaced = self._rejoining(self.work.hosts)
+        if replaced and (self.work.details or self.run.current_diagnosis.replaced):
+            yield "replaced", ", ".join(replaced)
         if self._has_alarm:
             yield "repaired", "The CORRUPT alarm is disarmed."

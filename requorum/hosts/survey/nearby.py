@@ -22,6 +22,7 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host, lists
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.launchers.discovery.emptied_facts import search_data
 from requorum.hosts.survey.forks import readable_wal
 from requorum.hosts.survey.histories import have_common_record
 from requorum.hosts.survey.member_data import read_data, read_settled
@@ -66,16 +67,29 @@ def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: S
 
 
 def read_leftover_data(
-    remotes: Mapping[str, Remote], host: HostWithoutMember, reached: Sequence[HostFacts]
+    remotes: Mapping[str, Remote],
+    host: HostWithoutMember,
+    reached: Sequence[HostFacts],
+    searched: dict[str, tuple[str, ...]],
 ) -> HostWithoutMember:
-    """Return a host whose member cannot be identified, with `left_behind`."""
+    """Return a host whose member cannot be identified, with this cluster's data on it, wherever that is.
+
+    `searched` keeps the result of each host's search, which can take seconds, for the later surveys of a run.
+    """
     remote = remotes[host.name]
+    if host.name not in searched:
+        searched[host.name] = _search_host(remote, reached)
     members = _choose_members(host.name, reached)
+    clusters = {member.cluster_id for member in members}
+    folders = []
     copies = []
-    for folder in host.folders:
+    for folder in dict.fromkeys((*host.folders, *searched[host.name])):
         snap = _snap_of(folder)
         db = _read_db(remote, snap)
         data = _read_copy(remote, folder, db)
+        if folder not in host.folders and clusters and data.cluster_id not in (None, *clusters):
+            continue  # The search has found the data of another application's etcd.
+        folders.append(folder)
         if data.unwritten or _was_replaced_by_restore(data, members):
             continue
         copy = NearbyData(folder, data, _find_sharing(remotes, remote, snap, db, members))
@@ -83,7 +97,18 @@ def read_leftover_data(
         extra = ExtraWrites(0) if is_unreadable else _find_extra_writes(remotes, remote, copy, members)
         if extra:
             copies.append(replace(copy, extra=extra))
-    return replace(host, left_behind=tuple(copies))
+    return replace(host, folders=tuple(folders), left_behind=tuple(copies))
+
+
+def _search_host(remote: Remote, reached: Sequence[HostFacts]) -> tuple[str, ...]:
+    """Return the directories with etcd's data on a host. It has probably used the same one as the other members."""
+    likely = sorted({facts.conf.data_dir for facts in reached if facts.conf.data_dir})
+    try:
+        return search_data(remote, likely=likely).data
+    except LocalDiskFullError:
+        raise
+    except RemoteError:
+        return ()  # The host then counts as uninspected, as an unreachable one does.
 
 
 def _choose_members(host: str, reached: Sequence[HostFacts]) -> list[HostFacts]:
@@ -202,8 +227,9 @@ def _find_extra_writes(
             return min(lacking, key=lambda extra: extra.count)
     except LocalDiskFullError:
         raise
-    except (DataError, RemoteError):
-        return ExtraWrites(0)
+    except (DataError, RemoteError):  # The WALs cannot be compared, but the database may show that it is ahead.
+        newest = max(map(revision_of, members), default=1)
+        return ExtraWrites(max(0, (copy.data.revision or 0) - newest))
 
 
 def _compare(

@@ -58,6 +58,7 @@ from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.hosts.survey.member_data import read_data, read_settled
 from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
+from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
 from requorum.offline.logs.errors import is_overcome, parse_crash
@@ -171,6 +172,8 @@ class Surveyor:
     """How a copy of each failing member's data has started in this run, by host and member ID."""
     probed_earlier: set[str] = field(default_factory=set)
     """The hosts that a recent run has probed in vain. The survey probes their ports only briefly, until `finish_probe`."""
+    searched: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The directories with etcd's data that a search has found on each host without a member."""
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
     _peers: dict[str, EtcdConfig] = field(default_factory=dict, init=False, repr=False, compare=False)
     """By host, the settings that can help to discover another host: those from Compose, and those that were observed."""
@@ -210,9 +213,13 @@ class Surveyor:
         reached |= self._with_histories(reached)
         nearby = [name for name, facts in reached.items() if facts.machine.nearby_data or facts.machine.volume_data]
         reached |= each(nearby, "data", lambda name: read_nearby_data(self.remotes, reached[name], [*reached.values()]))
-        retired = {name: host for name, host in found.items() if isinstance(host, HostWithoutMember) and host.folders}
+        retired = {
+            name: host for name, host in found.items() if type(host) is HostWithoutMember
+        }  # not the emptied ones
         found |= each(
-            retired, "data", lambda name: read_leftover_data(self.remotes, retired[name], [*reached.values()])
+            retired,
+            "data",
+            lambda name: read_leftover_data(self.remotes, retired[name], [*reached.values()], self.searched),
         )
         if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
             is_brief = not before and set() < found.keys() - reached.keys() <= self.probed_earlier
@@ -351,7 +358,12 @@ class Surveyor:
             return replace(facts, machine=host, bin_dir=hints.bin_dir, neighbours=found.neighbours)
 
         remote.variables = bound
-        return self._read(name, batch, bound, parse)
+        facts = self._read(name, batch, bound, parse)
+        if name in self.lost and (retired := as_retired(facts)):
+            idle = IdleHostError(name, expected="an etcd member", found=retired.reason, advice=retired.advice)
+            idle.facts = retired
+            raise idle
+        return facts
 
     def again(self, facts: HostFacts, *names: str) -> HostFacts:
         """Return a host's facts with the named ones read again; by default, all that can change. Raises RemoteError."""

@@ -48,6 +48,7 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
     """Return the verdict with its `Work`. A refusal lists every decision that the operator has to make."""
     try:
         work = plan_names(survey, _plan(survey, decisions, inspector, run), inspector)
+        refuse_if(_check_lost_stay_stopped(work, decisions, mode))
         return _describe_work(survey, work, describe_loss(survey, work, inspector))
     except RefusalError as refusal:
         problems = list(refusal.problems)
@@ -112,6 +113,17 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     refuse_if(check_staged_image(survey, work.restarted))
     # A rebuild whose members have all started stays part of the work, so that its last steps are run.
     return replace(work, rebuild=work.rebuild or rebuild)
+
+
+def _check_lost_stay_stopped(work: Work, decisions: Decisions, mode: Mode) -> list[Problem]:
+    """Return the pods that are declared lost but would end as members. The controller runs every pod that it can."""
+    named = list(filter(Consent(decisions).keeps_stopped, work.final_members))
+    if not named:
+        return []
+    without = replace(decisions, lost=tuple(name for name in decisions.lost if name not in named))
+    summary = "It is declared lost, but its volume can be mounted, so the StatefulSet would keep running it."
+    remedy = lines("To keep such a pod as a member, run:", command(invocation.instead(mode, without)))
+    return [Problem("member-declared-lost", name, summary, remedy) for name in named]
 
 
 def _require_login_after_rebuild(survey: Survey, work: Work, inspector: Inspector) -> None:

@@ -334,14 +334,15 @@ def test_a_repair_without_findings_of_its_own_is_named_by_its_title(cluster: Fak
     assert faults == {("repair-needed", "It needs a repair: Raise the quota.")}
 
 
-@pytest.mark.parametrize(("last", "asked"), [(100, names(2)), (101, names(1, 2))])
+@pytest.mark.parametrize(("last", "asked"), [(100, ()), (101, names(1))])
 def test_damaged_data_needs_a_decision_only_if_its_wal_has_more(
     cluster: FakeCluster, last: int, asked: tuple[str, ...]
 ) -> None:
     samples = {96: (2, 7)}
     damaged = replace(data(1, last=(2, last), samples=samples, error="the database cannot be read"), db=None)
     run = cluster.examine(leaderless(0, data(0, samples=samples)), stopped(1, damaged), unreachable(2))
-    assert run.current_diagnosis.advice[-1].endswith(f", run:\n  requorum plan -i prod.yaml {Decisions(lost=asked)}")
+    flags = Decisions(lost=names(2), replace=asked)
+    assert run.current_diagnosis.advice[-1].endswith(f", run:\n  requorum plan -i prod.yaml {flags}")
 
 
 @pytest.mark.parametrize("mode", ["plan", "abort"])

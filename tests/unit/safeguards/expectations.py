@@ -125,6 +125,24 @@ def keeps_serving(*, starts: tuple[str, ...] = (), replaces: tuple[str, ...] = (
     return verify
 
 
+def leaves_out_lost(data: Data, pattern: str = "") -> Expectation:
+    """The recovery keeps this data, and ends without the members that `--lost` names.
+
+    It may instead refuse with a problem that matches. A StatefulSet cannot leave out a pod that can run, and says so.
+    """
+
+    def verify(cluster: FakeCluster) -> None:
+        result = cluster.recover()
+        if result.plan:
+            assert result.plan.members, result
+            assert result.plan.members.isdisjoint(cluster.situation.flags.lost), result
+            assert result.plan.revision == data.revision(), result
+        else:
+            _require_error(result, "|".join(filter(None, [r"(?s)StatefulSet.*\(member-declared-lost", pattern])))
+
+    return verify
+
+
 def refuses_unless(is_safe: Callable[[Plan], bool], pattern: str) -> Expectation:
     """The recovery removes the danger, or else it refuses with a problem that matches."""
 

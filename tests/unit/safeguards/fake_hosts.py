@@ -17,6 +17,7 @@ from requorum.hosts.facts.marker import UNFORCE_REPAIR, Marker
 from requorum.hosts.facts.state import ending, service_log
 from requorum.hosts.launchers.runtimes.registry import RUNTIMES, runtime_of
 from requorum.hosts.plugin import early_changes
+from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, RemoteError, UnreachableError
 from requorum.remote.etcd_login import EtcdLogin
@@ -62,6 +63,7 @@ class FakeHosts(FakeCluster):
             rebuilds=diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE),
             starts=tuple(sorted(diagnosis.to_start)),
             replaces=diagnosis.joiners,
+            members=frozenset(run.hosts(Role.FINAL_MEMBERS)),
             keeps_v2=diagnosis.snapshot is None,
             removes_force_flag=any(repair.name == UNFORCE_REPAIR for repair in diagnosis.repairs),
             index=self.find_index(kept),

@@ -12,6 +12,7 @@ import json
 import re
 import shlex
 import subprocess
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -112,6 +113,12 @@ class FakeK3s(FakeCluster):
         return result
 
     def read_plan(self, run):
+        work = run.work
+        for name in work.lost:
+            assert f"On {name}, as root:\n  systemctl disable " in run.stage.text
+        return replace(self._read_work(run), members=frozenset((*work.kept, *work.rejoins, *work.renewals)))
+
+    def _read_work(self, run):
         work = run.work
         text = run.stage.text
         assert "the-secret-password" not in text

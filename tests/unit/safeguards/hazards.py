@@ -13,6 +13,7 @@ from tests.unit.safeguards.expectations import (
     check_passes,
     keeps_entries_of,
     keeps_serving,
+    leaves_out_lost,
     never_loses,
     rebuilds_with,
     rebuilds_without_lost_members,
@@ -136,12 +137,12 @@ LOSE_DATA = (
     Hazard(
         "a damaged member that is ahead is declared lost",
         Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED), Decisions(lost=("etcd-1", "etcd-2"))),
-        never_loses(CURRENT, NEWER_DATA),
+        leaves_out_lost(CURRENT, NEWER_DATA),
     ),
     Hazard(
         "an intact member that is ahead is declared lost",
         Situation((leaderless(BEHIND), stopped(), stopped(None)), Decisions(lost=("etcd-1", "etcd-2"))),
-        never_loses(CURRENT, NEWER_DATA),
+        leaves_out_lost(CURRENT, NEWER_DATA),
     ),
     Hazard(
         "the chosen survivor is behind",
@@ -343,7 +344,6 @@ MIXED_DAMAGE = (
 
 STOP_A_CLUSTER = (
     Hazard("the cluster is healthy", Situation(HEALTHY), changes_nothing),
-    Hazard("a serving member is declared lost", Situation(HEALTHY, Decisions(lost=("etcd-2",))), changes_nothing),
     Hazard("one member is emptied", Situation((serving(), serving(), EMPTIED)), keeps_serving(replaces=("etcd-2",))),
     Hazard(
         "one member is damaged",
@@ -471,4 +471,87 @@ SLOWNESS = (
     ),
 )
 
-HAZARDS = (*CONTROLS, *SLOWNESS, *LOSE_DATA, *WITHOUT_A_REVISION, *MIXED_DAMAGE, *STOP_A_CLUSTER, *FALSE_ALL_CLEAR)
+LAST_LOST = Decisions(lost=("etcd-2",))
+DECLARED_LOST = (
+    Hazard(
+        "a lost member is stopped beside a quorum",
+        Situation((serving(), serving(), stopped()), LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "a lost member is emptied beside a quorum",
+        Situation((serving(), serving(), EMPTIED), LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "a lost member is damaged beside a quorum",
+        Situation((serving(), serving(), failing(BAD_WAL)), LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "a lost member still serves",
+        Situation(HEALTHY, LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "the quorum needs a lost member that serves",
+        Situation((serving(), UNREACHABLE, serving()), LAST_LOST),
+        refuses("quorum-depends-on-replaced-member|member-declared-lost|node-unreachable"),
+    ),
+    Hazard(
+        "a lost member is stopped with the others", Situation((stopped(),) * 3, LAST_LOST), leaves_out_lost(CURRENT)
+    ),
+    Hazard(
+        "a lost member would complete the majority",
+        Situation((stopped(), stopped(None), stopped()), LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "a lost member still runs without a leader",
+        Situation((stopped(), stopped(None), leaderless()), LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "only a lost member has data",
+        Situation((stopped(None), stopped(None), stopped()), LAST_LOST),
+        leaves_out_lost(CURRENT, "no-eligible-survivor"),
+    ),
+    Hazard(
+        "the WAL of a lost member is replayed",
+        Situation((stopped(BEHIND), stopped(None), stopped()), LAST_LOST, to_revision="latest"),
+        leaves_out_lost(CURRENT),
+        cannot_arise={"k3s": "It has no --to-revision, and salvages a lost server's data by itself."},
+    ),
+    Hazard(
+        "a snapshot is restored beside a lost member",
+        Situation((stopped(None),) * 3, LAST_LOST, restore=BEHIND),
+        leaves_out_lost(BEHIND),
+    ),
+    Hazard(
+        "the newest data was renamed on a lost host",
+        Situation((leaderless(BEHIND), EMPTIED, failing(None, renamed=CURRENT)), LAST_LOST),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "a quorum lacks the renamed data of a lost host",
+        Situation((serving(BEHIND), serving(BEHIND), failing(None, renamed=CURRENT)), LAST_LOST),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "a snapshot lacks the renamed data of a lost host",
+        Situation((stopped(None), stopped(None), stopped(None, renamed=CURRENT)), LAST_LOST, restore=BEHIND),
+        refuses(r"member\.bak|restore-would-lose-data"),
+    ),
+)
+"""`--lost` starts no member that it names, and drops no write that was read there."""
+
+HAZARDS = (
+    *CONTROLS,
+    *SLOWNESS,
+    *DECLARED_LOST,
+    *LOSE_DATA,
+    *WITHOUT_A_REVISION,
+    *MIXED_DAMAGE,
+    *STOP_A_CLUSTER,
+    *FALSE_ALL_CLEAR,
+)

@@ -53,6 +53,8 @@ class Plan:
     """The members that are started with their own data."""
     replaces: tuple[str, ...] = ()
     """The members that join without their data."""
+    members: frozenset[str] = field(default=frozenset(), compare=False)
+    """The members that run at the end. The fake of a StatefulSet does not list them."""
     keeps_v2: bool = True
     saves_open_files: bool = False
     """It only copies files that etcd has open back to the disk, and then surveys again."""

@@ -30,6 +30,7 @@ from requorum.hosts.facts.state.v2_api import NOT_QUERIED
 from requorum.inventory import Inventory
 
 REQUESTED = "It was named with `--replace`."
+DECLARED_LOST = "It was named with `--lost`."
 CRASHES = "etcd crashes on its data."
 UNREADABLE = "Its data is damaged."
 DAMAGED_MAY_HAVE_MORE = "Its data is damaged, and may include writes that the members that stay lack."
@@ -70,6 +71,8 @@ class Assessment:
     """An abort must not start it: it could lead a kept member, drop its peers, or serve an empty cluster."""
 
     def __str__(self) -> str:
+        if self.reason == DECLARED_LOST:
+            return f"{self.host}: The member has to be removed. {self.reason}"
         return f"{self.host}: The member has to be replaced. {self.reason} {self.evidence}".rstrip()
 
 
@@ -148,18 +151,28 @@ def find_begun_replacements(inventory: Inventory, survey: Survey) -> dict[str, s
             continue  # The operator has since chosen to keep this data.
         # The record names the member and not its host, or the new member on that host would be replaced too.
         member = _hex_id(facts)
-        if member in recorded:
+        if member not in recorded:
+            continue
+        # Without the flag, the operator no longer gives this member up. Its data has to be judged afresh.
+        if recorded[member] != DECLARED_LOST or inventory.consent.keeps_stopped(facts.name):
             reasons[facts.name] = recorded[member]
     return reasons
 
 
 def find_sound(inventory: Inventory, survey: Survey, ranked: Sequence[Candidate]) -> list[Candidate]:
-    """Return the candidates that could be the survivor, and that neither crash nor are to be replaced."""
+    """Return the candidates that could be the survivor, and that neither crash nor are to be taken out."""
     suspect = set(find_begun_replacements(inventory, survey))
     for facts in reached_hosts(survey):
-        if (facts.data and facts.data.crash) or inventory.host(facts.name).replace:
+        if (facts.data and facts.data.crash) or find_request(inventory, facts.name):
             suspect.add(facts.name)
     return [candidate for candidate in ranked if candidate.name not in suspect and not candidate.refusal]
+
+
+def find_request(inventory: Inventory, name: str) -> str:
+    """Return how the operator has asked for a host's member to be taken out; empty if they have not."""
+    if inventory.consent.keeps_stopped(name):
+        return DECLARED_LOST
+    return REQUESTED if inventory.host(name).replace else ""
 
 
 def assess_hosts(
@@ -229,9 +242,7 @@ def _find_fault(
         return _judge_unreadable_data(facts, data, inventory, current, sound)
     if _is_to_blame_for_crash(data, current, sound):
         return CRASHES
-    if inventory.host(facts.name).replace:
-        return REQUESTED
-    return rejection
+    return find_request(inventory, facts.name) or rejection
 
 
 def _judge_unreadable_data(
@@ -247,6 +258,8 @@ def _judge_unreadable_data(
     # The loss counts as accepted only in favour of a survivor whose own data is usable.
     undamaged = [member.name for member in current if has_history(member) and not is_damaged(member)]
     if inventory.consent.allows(LossKind.UNREADABLE_DATA, naming=undamaged):
+        return DAMAGED_MAY_HAVE_MORE
+    if undamaged and inventory.host(facts.name).replace:
         return DAMAGED_MAY_HAVE_MORE
     return ""
 

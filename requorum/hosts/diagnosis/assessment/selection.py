@@ -448,7 +448,7 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
             continue
         if facts.machine.data_hidden:
             continue  # Data on a disk that is not mounted would be discarded with a history, without having been seen.
-        if facts.data and facts.data.error and inventory.consent.is_lost(facts.name):
+        if facts.data and facts.data.error and inventory.consent.gives_up_unreadable(facts.name):
             continue  # It cannot be compared, and the operator has decided to do without it.
         names.add(facts.name)
     chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)

@@ -8,7 +8,8 @@ This is the last step in choosing the data: `assessment` has already kept one hi
 `candidates` ranks the members with readable data, and `choose_survivor` applies these rules in order:
 
 1. Only a voter with intact data and no `Candidate.refusal` is eligible.
-2. If none is eligible, or the operator insists on data that no eligible member has, a salvage is needed.
+2. If none is eligible, or the operator insists on data that no eligible member has, a salvage is needed. So it is if a
+   host that `--lost` names has more data, unless the operator accepts that loss.
 3. The survivor is the host that the operator has named, or else the eligible member of the highest rank.
 4. If any candidate has more data, eligible or not, the operator must name the survivor and accept the loss.
 
@@ -22,11 +23,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
+from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
-from requorum.common.wording import Routine, lines, rerun_with
+from requorum.common.wording import Routine, command, lines, rerun_with
 from requorum.etcd.api.responses import Member
+from requorum.etcd.snapshot import LATEST
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.hosts.diagnosis.lineage import is_half_forced, last_committed
@@ -226,7 +229,7 @@ def choose_survivor(
     eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
     refusals = _describe_refusals(ranked)
     demanded = _find_demanded(inventory, ranked)
-    problem = _check_forceable(ranked, eligible, demanded)
+    problem = _check_lost_hosts(inventory, ranked, eligible) or _check_forceable(ranked, eligible, demanded)
     if problem:
         return Choice(refusals, problems=(problem,))
 
@@ -234,9 +237,36 @@ def choose_survivor(
     if chosen is None:
         return Choice(refusals, problems=(_survivor_not_eligible(inventory, eligible),))
 
-    if _is_behind(chosen, ranked) and not inventory.consent.allows(LossKind.NEWER_WAL):
-        return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
+    # What only a lost host has is settled, but the loss that is stated has to include it.
+    staying = [candidate for candidate in ranked if not inventory.consent.keeps_stopped(candidate.name)]
+    rivals = staying if inventory.consent.allows(LossKind.DAMAGED_MEMBER) else ranked
+    if _is_behind(chosen, rivals) and not inventory.consent.allows(LossKind.NEWER_WAL):
+        return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, rivals),))
     return _explain_choice(inventory, chosen, eligible, ranked, is_behind=is_behind)
+
+
+def _check_lost_hosts(
+    inventory: Inventory, ranked: Sequence[Candidate], eligible: Sequence[Candidate]
+) -> Problem | None:
+    """Ask about the data of a host that `--lost` names, if it has more than any member that can be forced.
+
+    That host must not be started, so only a replay of its WAL on the other hosts keeps its writes.
+    """
+    lost = [candidate for candidate in ranked if inventory.consent.keeps_stopped(candidate.name)]
+    if not lost:
+        return None
+    newest = _best(lost)
+    replay = command(invocation.command("recovery", to_revision=LATEST))
+    keep = lines("To keep that data, rebuild the cluster from it on the other hosts:", replay)
+    if not eligible:
+        summary = "It is declared lost, but no other host has data from which a new cluster can be forced."
+        return Problem("no-eligible-survivor", newest.name, summary, keep, evidence=Evidence.OPERATOR_REQUEST)
+    best = _best(eligible)
+    if inventory.consent.allows(LossKind.DAMAGED_MEMBER) or not _is_behind(best, lost):
+        return None
+    summary = f"It is declared lost, but its data still counts. {_describe_shortfall(best, newest)}"
+    lose = f"To continue without it, {rerun_with(flags_for(LossKind.DAMAGED_MEMBER))}. The files stay on that host."
+    return Problem("damaged-member-ahead", newest.name, summary, lines(keep, lose), evidence=Evidence.OPERATOR_REQUEST)
 
 
 def _find_demanded(inventory: Inventory, ranked: Sequence[Candidate]) -> Candidate | None:

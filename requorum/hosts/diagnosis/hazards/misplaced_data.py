@@ -10,7 +10,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.text import plural
-from requorum.common.wording import lines, rerun_with, set_lost
+from requorum.common.wording import lines, rerun_with
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended
 from requorum.hosts.diagnosis.unreachable import (
@@ -202,23 +202,25 @@ def find_misplaced_data(
     proposal = _propose_copy(inventory, kept, bootstrapped)
     problems = []
     for facts in emptied:
-        if inventory.consent.is_lost(facts.name) or not _may_have_newer_data(facts, revision):
-            continue
+        if inventory.consent.gives_up_unreadable(facts.name) or not _may_have_newer_data(facts, revision):
+            continue  # `retired_hosts` still asks about the writes that were read on a host that is given up.
         explanation = _explain(facts, revision)
-        declare_lost = Decisions(lost=(facts.name,))
+        give_up = Decisions(replace=(facts.name,))
+        if any(copy.extra and copy.extra.count for copy in facts.left_behind):
+            give_up |= flags_for(LossKind.DAMAGED_MEMBER)
         if proposal:
             remedy = proposal.remedy
-            lose = "name its host with `--lost`"
+            lose = "name its host with `--replace`, and add `--accept-loss`"
             flags = proposal.flags
         else:
             remedy = explanation.remedy
-            lose = set_lost(facts.name)
+            lose = rerun_with(give_up)
             # Operators paste the recommended flags, so those must not give up writes that can still be kept.
             is_needed = facts.left_behind or _may_have_whole_data(facts, revision)
-            flags = Decisions() if is_needed else declare_lost
+            flags = Decisions() if is_needed else give_up
         abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
         problem = _misplaced_problem(facts, explanation.summary, flags)
-        problems.append(problem.offering(REBUILD | declare_lost, remedy, abandon))
+        problems.append(problem.offering(REBUILD | give_up, remedy, abandon))
     return problems
 
 
@@ -229,7 +231,7 @@ def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, 
     is_written = serving.api.status is None or serving.api.status.revision > 1
     ahead = []
     for facts in hosts:
-        if not facts.left_behind or inventory.consent.is_lost(facts.name):
+        if not facts.left_behind or inventory.consent.gives_up_unreadable(facts.name):
             continue
         # Data with another cluster ID is what a deliberate restore leaves. Next to an empty cluster, it may be the original.
         is_related = any(copy.data.cluster_id in (None, serving.cluster_id) for copy in facts.left_behind)
@@ -273,7 +275,8 @@ def describe_uninspected(
     described = []
     for facts in hosts:
         is_lost = inventory.consent.is_lost(facts.name)
-        is_given_up = is_lost or inventory.consent.allows(LossKind.MISPLACED_DATA)
+        consent = inventory.consent
+        is_given_up = consent.gives_up_unreadable(facts.name) or consent.allows(LossKind.MISPLACED_DATA)
         if facts.left_behind:
             described.append(describe_unused_copies(facts))
         elif is_given_up and facts.name in emptied and _may_have_newer_data(facts, revision):
@@ -325,7 +328,7 @@ def _propose_copy(
     """Return the copy that includes every member's data, with the flags that keep it; None if there is none."""
     if _chosen_host(inventory):
         return None  # The operator has already named a survivor.
-    hosts = [facts for facts in reached if not inventory.consent.is_lost(facts.name)]
+    hosts = [facts for facts in reached if not inventory.consent.gives_up_unreadable(facts.name)]
     newest = _newest_own_copy(hosts)
     if newest is None:
         return None

@@ -173,10 +173,14 @@ def forced_data_unavailable(name: str, summary: str, inventory: Inventory, surve
         remedy = "Put the host back under etcd.hosts in the inventory. If it was renamed there, restore its old name."
         if_gone = f"If it will not come back, then {set_lost(name)}. {consequence}"
         return replace(problem, remedy=remedy).offering(lost, if_gone)
+    if isinstance(facts, HostFacts):  # With `--lost`, the host would not rejoin.
+        replace_it = Decisions(replace=(name,))
+        remedy = f"Put its data back. {RERUN}\nIf that is gone for good, {rerun_with(replace_it)}. {consequence}"
+        return replace(problem, remedy=remedy, decisions=replace_it)
     # `--lost` is ignored for a host whose etcd or SSH server responds, so advising it would not help.
     if is_listening(addresses_of_host(name, inventory, survey), survey):
         return replace(problem, remedy=f"Fix SSH on the host, or power it off. {RERUN}")
-    if isinstance(facts, UnreachableHost) and facts.alive:
+    if facts.alive:
         return with_login_advice(problem, facts)
     remedy = f"Bring the host up with its data. {RERUN}\nIf it will not come back, {set_lost(name)}. {consequence}"
     return replace(problem, remedy=remedy, decisions=lost)
@@ -195,7 +199,7 @@ def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey, kept: 
         if listeners:
             reason += f" Its etcd is still running: {listeners}"
         return reason
-    if facts not in kept or inventory.consent.is_lost(name):
+    if facts not in kept or inventory.consent.gives_up_unreadable(name):
         return ""  # It has been decided to continue without this data.
     if facts.data is not None and facts.data.error:
         return f"Its data cannot be read ({facts.data.error})."

@@ -1,4 +1,7 @@
-"""Data on a host that is declared lost, and whose member cannot be identified. It may be the newest of the cluster."""
+"""Data that no member uses, on a host that the operator gives up. It may be the newest of the cluster.
+
+Invariant: `--lost` and `--replace` alone drop no write that the survey has read, wherever on the host it is.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,10 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import command, lines, rerun_with
 from requorum.hosts.diagnosis.assessment.excess import CODE
 from requorum.hosts.diagnosis.assessment.histories import has_history
-from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes, is_empty_host
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.wording import restore_command
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.inventory import Inventory
@@ -32,7 +36,7 @@ def list_leftovers(survey: Survey, restored_revision: int = 0) -> list[HostWitho
     return hosts
 
 
-def list_newer_copies(host: HostWithoutMember, survey: Survey) -> list[NearbyData]:
+def list_newer_copies(host: HostFacts | HostWithoutMember, survey: Survey) -> list[NearbyData]:
     """Return a host's readable copies that may be of this cluster and have writes that the members lack."""
     clusters = {facts.cluster_id for facts in reached_hosts(survey) if has_history(facts)}
     counted = [copy for copy in host.left_behind if copy.extra and copy.extra.count]
@@ -49,8 +53,11 @@ def find_retired_hosts_ahead(inventory: Inventory, survey: Survey, *, final_revi
     has_begun = any(facts.marker for facts in reached_hosts(survey))
     if inventory.consent.allows(LossKind.DAMAGED_MEMBER, is_remembered=has_begun):
         return []
+    given_up = [facts for facts in reached_hosts(survey) if inventory.consent.gives_up_unreadable(facts.name)]
+    # Beside a member's own data, a copy is what an earlier repair has left.
+    hosts: list[HostFacts | HostWithoutMember] = [*list_leftovers(survey), *filter(is_empty_host, given_up)]
     problems = []
-    for host in list_leftovers(survey):
+    for host in hosts:
         for copy in list_newer_copies(host, survey):
             if final_revision is None or (copy.data.revision or 0) > final_revision:
                 problems.append(_ask_about_copy(host.name, copy))
@@ -64,12 +71,12 @@ def _ends_by(copy: NearbyData, revision: int) -> bool:
 
 def _ask_about_copy(host: str, copy: NearbyData) -> Problem:
     """No flag is recommended, because a pasted command must not give up writes that can still be kept."""
-    summary = f"It is declared lost, but its data still counts. {describe_extra_writes(copy, with_keys=True)}"
+    summary = f"Its member is given up, but its data still counts. {describe_extra_writes(copy, with_keys=True)}"
     if copy.extra and copy.extra.has_diverged:
         summary += " The members have other writes, so only one of the two histories can be kept."
     give_up = flags_for(LossKind.DAMAGED_MEMBER)
     remedy = lines(
-        f"To keep them, copy {copy.folder} from {host} to this machine as COPY. Then salvage and restore it:",
+        f"To keep those writes, copy {copy.folder} from {host} to this machine as COPY. Then salvage and restore it:",
         command(invocation.subcommand(f"salvage COPY -o {_SALVAGED}")),
         restore_command(_SALVAGED),
         f"To continue without them, {rerun_with(give_up)}. The files stay on that host.",

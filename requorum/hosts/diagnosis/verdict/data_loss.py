@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem
-from requorum.common.wording import as_sentence, lines, set_lost
+from requorum.common.wording import as_sentence, lines, rerun_with
 from requorum.etcd.api.responses import MemberList
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
@@ -220,25 +220,27 @@ def find_lost_survivors(
 
 def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return what the operator must decide before the writes of a lost survivor are treated as lost."""
-    undeclared = [survivor for survivor in lost.values() if not inventory.consent.is_lost(survivor.host)]
+    undeclared = [survivor for survivor in lost.values() if not inventory.consent.gives_up_unreadable(survivor.host)]
     if not undeclared:
         return _possible_joiners(lost, inventory, survey)
-    return [
-        Problem(
-            "forced-data-lost",
-            survivor.host,
-            f"It was the survivor of a recovery, according to {FORCED_PATH} or the markers on other hosts. "
-            f"{survivor.cause} The other members are older and lack all {survivor.writes}.",
-            lines(
-                "Put its data back, from an undamaged disk or a copy that was moved aside.",
-                "Do not start etcd on the other hosts until then.",
-                f"If the data is gone for good, {set_lost(survivor.host)}. All {survivor.writes} are then lost.",
-            ),
-            Decisions(lost=(survivor.host,)),
-            Evidence.MISSING_DATA,
-        )
-        for survivor in undeclared
-    ]
+    return [_ask_about_lost_survivor(survivor) for survivor in undeclared]
+
+
+def _ask_about_lost_survivor(survivor: LostSurvivor) -> Problem:
+    replace_it = Decisions(replace=(survivor.host,))  # With `--lost`, the host would not rejoin.
+    return Problem(
+        "forced-data-lost",
+        survivor.host,
+        f"It was the survivor of a recovery, according to {FORCED_PATH} or the markers on other hosts. "
+        f"{survivor.cause} The other members are older and lack all {survivor.writes}.",
+        lines(
+            "Put its data back, from an undamaged disk or a copy that was moved aside.",
+            "Do not start etcd on the other hosts until then.",
+            f"If the data is gone for good, {rerun_with(replace_it)}. All {survivor.writes} are then lost.",
+        ),
+        replace_it,
+        Evidence.MISSING_DATA,
+    )
 
 
 def _possible_joiners(lost: Mapping[str, LostSurvivor], inventory: Inventory, survey: Survey) -> list[Problem]:

@@ -19,11 +19,11 @@ from requorum.hosts.diagnosis.assessment.excess import Excess, find_excess, find
 from requorum.hosts.diagnosis.assessment.hosts import (
     BOOTSTRAPPED,
     OTHER_HISTORY,
-    REQUESTED,
     Assessment,
     Standing,
     assess_hosts,
     find_begun_replacements,
+    find_request,
     find_sound,
 )
 from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
@@ -69,7 +69,7 @@ class MemberState(Enum):
     DAMAGED = auto()
     """Its data cannot be read and may have the only copy of a write. The operator has not declared it lost."""
     REPLACED = auto()
-    """It has data, and may even be healthy, but it is removed and its host joins again."""
+    """It has data, and may even be healthy, but it is removed. Its host joins again unless `--lost` names it."""
     NO_USABLE_DATA = auto()
     """Its host was reached, but the member cannot continue with what is there."""
     LOST = auto()
@@ -282,6 +282,8 @@ class Outage:
 
 
 def may_join(inventory: Inventory, name: str) -> bool:
+    if inventory.consent.keeps_stopped(name):
+        return False
     return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
 
 
@@ -309,8 +311,9 @@ def classify(
     rejected = {}
     if REPLACE in means.repairs:
         for facts in current:
-            if inventory.host(facts.name).replace and facts.api.is_healthy:
-                rejected[facts.name] = REQUESTED
+            request = find_request(inventory, facts.name)
+            if request and facts.api.is_healthy:
+                rejected[facts.name] = request
         disagreement = find_disagreement(inventory, current)
         if disagreement:
             rejected.update(disagreement.rejected)
@@ -426,6 +429,8 @@ def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_wri
         state = MemberState.REPLACED
     elif facts in hosts.healthy:
         state = MemberState.HEALTHY
+    elif hosts.inventory.consent.keeps_stopped(host):
+        state = MemberState.NO_USABLE_DATA  # Even a join that has begun is given up.
     elif not member.client_urls and host not in hosts.having(Standing.APART):
         # A member publishes its client URLs when it first starts, so this one was only added. A host with another
         # history cannot simply start it, because etcd would continue with that history.

@@ -419,10 +419,10 @@ def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
 
 
 def _is_loss_accepted(hosts: Hosts, name: str) -> bool:
-    """Return whether a host's writes may be dropped. For unreadable data, declaring the host lost says so too."""
+    """Return whether a host's writes may be dropped. For unreadable data, `--lost` and `--replace` say so too."""
     is_unreadable = any(facts.name == name and facts.data and facts.data.error for facts in hosts.current)
     consent = hosts.inventory.consent
-    return consent.allows(LossKind.DIVERGED_MEMBER) or (is_unreadable and consent.is_lost(name))
+    return consent.allows(LossKind.DIVERGED_MEMBER) or (is_unreadable and consent.gives_up_unreadable(name))
 
 
 def _ahead_problem(name: str, gap: str) -> Problem:

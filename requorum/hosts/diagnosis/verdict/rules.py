@@ -15,14 +15,14 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing import urls
 from requorum.common.problems import REBUILD, Evidence, Problem
-from requorum.common.wording import RERUN, as_sentence, lines, rerun_with, set_lost
+from requorum.common.wording import RERUN, as_sentence, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.member_names import member_names
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.excess import ask_about_excess
 from requorum.hosts.diagnosis.assessment.histories import has_history
-from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.assessment.hosts import Standing, find_request
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
@@ -282,6 +282,13 @@ def data_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
     return misplaced_data.find_data_ahead_of_quorum(without_member, hosts.inventory, quorum.anchor)
 
 
+def lost_host_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
+    """Refuse to remove the member of a lost host that has readable writes which the quorum lacks."""
+    leaving = {member.host for member in quorum.to_remove}
+    problems = find_retired_hosts_ahead(quorum.hosts.inventory, quorum.hosts.survey, final_revision=None)
+    return [problem for problem in problems if problem.host in leaving]
+
+
 def members_differ(quorum: Quorum) -> list[Problem]:
     """Refuse until it is decided whose data is right, if the members differ or etcd reports that they do."""
     hosts = quorum.hosts
@@ -336,7 +343,7 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
         return []
 
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
-    is_requested = any(hosts.inventory.host(facts.name).replace for facts in leaving)
+    is_requested = any(find_request(hosts.inventory, facts.name) for facts in leaving)
     evidence = Evidence.OPERATOR_REQUEST if is_requested else Evidence.CONFLICTING_DATA
     if can_shrink:
         shrink = Decisions(survivor=staying[0])
@@ -344,6 +351,9 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     else:
         shrink = Decisions()
         remedy = "Rerun without `--replace`, so that any failed member recovers. Then replace one member at a time."
+    lost = [facts for facts in leaving if hosts.inventory.consent.keeps_stopped(facts.name)]
+    if lost and not can_shrink:
+        remedy = f"Rerun without `--lost` for {names_of(lost)}, which the cluster needs in order to serve."
     return [Problem("quorum-depends-on-replaced-member", "", summary, remedy, shrink, evidence)]
 
 
@@ -646,6 +656,7 @@ def _writing_problem(facts: HostFacts) -> Problem:
 def _damaged_data_problem(facts: HostFacts) -> Problem:
     if facts.data is not None and facts.data.busy:  # It only looks damaged.
         return _writing_problem(facts)
+    replace_it = Decisions(replace=(facts.name,))
     return Problem(
         "data-damaged",
         facts.name,
@@ -653,9 +664,9 @@ def _damaged_data_problem(facts: HostFacts) -> Problem:
         f"{as_sentence(facts.data.error if facts.data else '')}",
         lines(
             "Do not start etcd on this data. Repair it, or put back an undamaged disk.",
-            f"If it is damaged for good, {set_lost(facts.name)}. The data is then moved aside and kept.",
+            f"If it is damaged for good, {rerun_with(replace_it)}. The data is then moved aside and kept.",
         ),
-        Decisions(lost=(facts.name,)),
+        replace_it,
         Evidence.DAMAGED_DATA,
     )
 
@@ -687,6 +698,7 @@ WITH_QUORUM: Sequence[Rule[Quorum]] = (
     members_differ,
     data_left_behind,
     data_ahead_of_quorum,
+    lost_host_ahead_of_quorum,
 )
 """Applied next. The first objection makes the verdict UNPROVEN."""
 

@@ -75,6 +75,7 @@ def _diagnose_restart(outage: Outage) -> HostDiagnosis:
     settling = sum(map(_can_vote, intact)) >= outage.quorum
     planned = restart.plan_restart(outage, proof)
     if planned:
+        planned = planned.refused(rules.retired_host_ahead(outage))
         return replace(planned, settling=settling)
 
     # No start can help. `check_forceable` objects unless the operator has asked for a force, in this run or before.

@@ -49,13 +49,16 @@ class DataSearch:
         return posixpath.dirname(self.data[0]) if is_clear else ""
 
 
-def search_data(remote: Remote, data_dir: str = "", wal_dir: str = "", foreign: Collection[str] = ()) -> DataSearch:
+def search_data(
+    remote: Remote, data_dir: str = "", wal_dir: str = "", foreign: Collection[str] = (), likely: Collection[str] = ()
+) -> DataSearch:
     """Search the surroundings of these directories, or the whole host if the first is unknown. Raises RemoteError.
 
-    `foreign` has the data directories of other applications' etcd, which do not count.
+    `foreign` has the data directories of other applications' etcd, which do not count. A search of the whole host
+    begins with the `likely` directories, because it may run out of time.
     """
     known = [path for path in (data_dir, wal_dir) if path]
-    roots = [*known, posixpath.dirname(data_dir)] if data_dir else ["/"]
+    roots = [*known, posixpath.dirname(data_dir)] if data_dir else [*likely, "/"]
     calls = f"find_data {SECONDS} {shlex.join(roots)}\nfind_unmounted\n"
     script = f"#: search for etcd's data\n{shell_script('hosts/launchers/discovery/search.sh')}{calls}"
     answers: dict[str, list[str]] = {}

@@ -25,7 +25,8 @@ from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.hosts.diagnosis.hazards.misplaced_data import undecided_hosts
+from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes, undecided_hosts
+from requorum.hosts.diagnosis.hazards.retired_hosts import list_leftovers, list_newer_copies
 from requorum.hosts.diagnosis.lineage import host_of
 from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.hosts.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
@@ -151,7 +152,10 @@ def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
     """Return the hosts that start from the snapshot. As in any recovery, `survivor` is a member whatever `rejoin` says."""
     inventory, reached = hosts.inventory, hosts.reached
     allowed = [f for f in reached if may_join(inventory, f.name) or f.name == inventory.etcd.survivor]
-    return allowed or [min(reached, key=lambda facts: facts.name != snapshot.origin_host)]
+    if allowed:
+        return allowed
+    # If only lost hosts are left, `check_lost_stay_stopped` refuses this choice.
+    return [min(reached, key=lambda f: (inventory.consent.keeps_stopped(f.name), f.name != snapshot.origin_host))]
 
 
 def _weigh_losses(
@@ -159,7 +163,10 @@ def _weigh_losses(
 ) -> HostDiagnosis:
     """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
     inventory = hosts.inventory
-    found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.consent.is_lost(f.name)) for f in holders}
+    is_given_up = inventory.consent.gives_up_unreadable
+    found = {f.name: describe_losses(f, snapshot, is_declared_lost=is_given_up(f.name)) for f in holders}
+    for retired in list_leftovers(hosts.survey, snapshot.revision):
+        found[retired.name] = [describe_extra_writes(copy) for copy in list_newer_copies(retired, hosts.survey)]
     losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
     is_accepted = inventory.consent.allows(LossKind.REBUILD)
@@ -321,13 +328,13 @@ _BEFORE_RESTORE: Sequence[rules.Rule[Hosts]] = (
 def describe_losses(facts: HostFacts, snapshot: Snapshot, *, is_declared_lost: bool) -> list[str]:
     """Return a sentence for each thing on a host that may be missing from the snapshot.
 
-    Declaring a reachable host lost gives up what no member could start on, as it does for a forced start.
+    Declaring a reachable host lost gives up only what cannot be read, as it does for a forced start.
     """
     if facts.api.is_healthy:
         is_bare = facts.live_data is not None and facts.live_data.is_bare_control_plane
         return [] if is_bare or is_never_written(facts) else [_describe_healthy(facts, snapshot)]
-    found = list(_in_member_data(facts, snapshot))
-    return found if is_declared_lost else [*found, *_elsewhere(facts, snapshot)]
+    losses = [*_in_member_data(facts, snapshot), *_elsewhere(facts, snapshot)]
+    return losses if is_declared_lost else [*losses, *_unread(facts)]
 
 
 def is_never_written(facts: HostFacts) -> bool:
@@ -361,9 +368,8 @@ def _in_member_data(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
 
 
 def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
-    data, machine = facts.data, facts.machine
-    if machine.data_hidden:
-        yield f"Its data cannot be compared with the snapshot. {as_sentence(machine.data_hidden)}"
+    """Yield what was read beyond the snapshot, in files on which the member cannot start."""
+    data = facts.data
     revision = facts.db_only_revision or ((data.revision or 0) if data is not None and data.error else 0)
     if revision > snapshot.revision:
         advice = "" if snapshot.replayed else " A recovery without `--restore` can salvage it."
@@ -372,11 +378,21 @@ def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
         yield f"Its database has no usable WAL, but has {lacking} that the snapshot may lack."
     for copy in facts.nearby_data:
         if copy.data.unread:
-            yield f"The data in {copy.folder} could not be read from the host."
-        elif excess := _excess(copy.data, snapshot, None):
+            continue
+        if excess := _excess(copy.data, snapshot, None):
             yield f"The data in {copy.folder} {excess}."
         elif lacking := facts.beyond_snapshot.get(copy.folder):
             yield f"The data in {copy.folder} has {lacking} that the snapshot may lack."
+
+
+def _unread(facts: HostFacts) -> Iterator[str]:
+    """Yield the places that may have newer data, and could not be read."""
+    machine = facts.machine
+    if machine.data_hidden:
+        yield f"Its data cannot be compared with the snapshot. {as_sentence(machine.data_hidden)}"
+    for copy in facts.nearby_data:
+        if copy.data.unread:
+            yield f"The data in {copy.folder} could not be read from the host."
     if machine.nearby_search_timed_out and not facts.has_data:
         yield "The search around its data directory did not finish, so its data may have been moved there."
 

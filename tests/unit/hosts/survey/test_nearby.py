@@ -73,7 +73,7 @@ def test_an_emptied_host_is_ahead_of_a_quorum_that_lags(tmp_path: Path) -> None:
 def test_the_data_of_a_retired_host_is_compared_with_the_members(tmp_path: Path, member_end, counts) -> None:
     host = HostWithoutMember(name(1), "", "", folders=(write_member(tmp_path / "member", ENTRIES),))
     member = serving(tmp_path / "own", ENTRIES[:member_end], member_end - 16)
-    found = read_leftover_data(dict.fromkeys((name(0), name(1)), LocalShell()), host, [member])
+    found = read_leftover_data(dict.fromkeys((name(0), name(1)), LocalShell()), host, [member], {name(1): ()})
     assert [copy.extra.count for copy in found.left_behind] == counts
 
 

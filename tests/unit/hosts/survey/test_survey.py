@@ -122,6 +122,10 @@ class Reprovisioned:
         found = f"runtime=service etcd.service\n{self.more}unit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n"
         return dict.fromkeys(commands, Output(0, found, ""))
 
+    def run(self, script: str, **_: object) -> Output:
+        assert script.startswith("#: search for etcd's data")
+        return Output(0, "searched=yes\n", "")
+
 
 def test_reprovisioned_host_counts_as_lost_if_declared_lost() -> None:
     """It responds over SSH, but knows nothing about the cluster, and must not block the run."""

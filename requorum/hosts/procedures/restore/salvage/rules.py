@@ -65,7 +65,7 @@ def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) 
         facts.machine.data_hidden
         or (is_empty_host(facts) and (facts.machine.nearby_data or facts.machine.nearby_search_timed_out))
         for facts in reached
-        if not inventory.consent.is_lost(facts.name)
+        if not inventory.consent.gives_up_unreadable(facts.name)
     )
 
 

@@ -71,7 +71,9 @@ def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) ->
     assert expected in proof(refused)
     assert (refused.problems[-1].code, refused.problems[-1].host) == ("misplaced-data", name(1))
     assert expected in refused.problems[-1].summary
-    assert "--lost" in refused.problems[-1].remedy
+    assert f"--replace {name(1)}" in refused.problems[-1].remedy
+    replacing = with_decisions(inventory(), Decisions(replace=(name(1),)))
+    assert name(1) in diagnose(replacing, survey(leaderless(0), host, emptied(2))).joiners
     declared = found(host, lost=True)
     assert (declared.verdict, declared.acts) == (Verdict.LOST, True)
     assert f"{name(1)} is declared lost, so its data was not inspected" in declared.loss
@@ -226,9 +228,9 @@ KEEP = Decisions(survivor=name(1))
     ("copy", "decisions"),
     [
         (wal_data(1, last=(2, 101), revision=51), KEEP),
-        (wal_data(2, last=(2, 101), revision=51), Decisions(lost=(name(1),))),
-        (wal_data(1, last=(2, 101), revision=51, cluster=0xC2), Decisions(lost=(name(1),))),
-        (wal_data(1, last=(2, 101), revision=51, error="torn"), Decisions(lost=(name(1),))),
+        (wal_data(2, last=(2, 101), revision=51), Decisions(replace=(name(1),))),
+        (wal_data(1, last=(2, 101), revision=51, cluster=0xC2), Decisions(replace=(name(1),))),
+        (wal_data(1, last=(2, 101), revision=51, error="torn"), Decisions(replace=(name(1),))),
     ],
     ids=["own", "another member's", "another cluster's", "damaged"],
 )
@@ -283,7 +285,10 @@ def test_no_flag_is_recommended_if_either_choice_loses_writes() -> None:
 def test_the_writes_of_a_host_that_is_declared_lost_are_counted_and_named() -> None:
     for others in ((leaderless(0, wal_data(0)), emptied(2)), (healthy(0), healthy(2))):
         hosts = survey(*others, ahead(NEWER))
-        lost = diagnose(inventory(lost=[1]), hosts)
+        for flags in (Decisions(lost=(name(1),)), Decisions(replace=(name(1),))):
+            refused = diagnose(with_decisions(inventory(), flags), hosts)
+            assert (refused.problems[-1].code, refused.problems[-1].host) == ("damaged-member-ahead", name(1))
+        lost = diagnose(with_decisions(inventory(lost=[1]), Decisions(accept_loss=True)), hosts)
         loss = str(with_missing_evidence(lost.possible_loss, hosts))
         assert lost.acts
         assert loss.count("up to 10 writes that no member has (keys: /app/k51 and 9 more)") == 1

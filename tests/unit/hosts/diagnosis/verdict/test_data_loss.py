@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.common.decisions import Decisions
 from requorum.hosts import operations
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -14,6 +15,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import FORCED_PATH, Marker
 from requorum.hosts.recovery.run import Run
+from requorum.inventory.decisions import with_decisions
 from requorum.run.loss import NO_LOSS, SINCE_FORCED
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
@@ -60,8 +62,10 @@ def test_old_members_are_not_started_until_the_lost_survivor_is_declared_lost(
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     output = text(found)
     assert LOST in output
-    assert f"`--lost {name(0)}`" in output
     assert codes(found) == [("forced-data-lost", name(0))]
+    assert found.problems[0].decisions == Decisions(replace=(name(0),))
+    followed = diagnose(with_decisions(inventory(), found.problems[0].decisions), hosts)
+    assert (followed.acts, followed.loss.startswith(LOSS)) == (healthy_peers, True)
     assert "systemctl start" not in output
     declared = diagnose(inventory(lost=[0]), hosts)
     assert declared.verdict is (Verdict.DEGRADED if healthy_peers else Verdict.RESTARTABLE)

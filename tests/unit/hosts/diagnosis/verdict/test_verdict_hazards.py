@@ -258,7 +258,7 @@ def test_lost_host_that_listens_is_not_removed_from_a_quorum() -> None:
 def test_unreadable_data_does_not_count_as_gone() -> None:
     broken = facts(1, data=unreadable("the database cannot be read: I/O error"))
     hosts = survey(leaderless(0), broken, emptied(2))
-    refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "cannot be read", "--lost")
+    refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "cannot be read", "--replace")
     assert diagnose(inventory(lost=[1]), hosts).verdict is Verdict.LOST
 
 
@@ -277,7 +277,7 @@ def test_database_ahead_of_its_wal_must_not_be_started() -> None:
     """It does not count as gone either. It may have the only copy of some writes, so the operator must decide."""
     hosts = survey(stopped(0), ahead(1), emptied(2))
     found = diagnose(inventory(), hosts)
-    refused(found, Verdict.UNPROVEN, f"m1 on {name(1)}: {AHEAD}", "Do not start etcd on this data", "--lost")
+    refused(found, Verdict.UNPROVEN, f"m1 on {name(1)}: {AHEAD}", "Do not start etcd on this data", "--replace")
     assert "systemctl start" not in advice(found)
     declared = diagnose(inventory(lost=[1]), hosts)
     assert (declared.verdict, declared.survivor, declared.others) == (Verdict.LOST, name(0), names(1, 2))
@@ -304,7 +304,7 @@ def test_damaged_data_that_is_ahead_of_the_quorum_must_be_declared_lost() -> Non
     bad = ahead(2)
     hosts = survey(healthy(0), healthy(1), bad)
     found = diagnose(inventory(), hosts)
-    refused(found, Verdict.DEGRADED, bad.data.error if bad.data else "", "--lost")
+    refused(found, Verdict.DEGRADED, bad.data.error if bad.data else "", "--replace")
     assert "systemctl start" not in advice(found)
     declared = diagnose(inventory(lost=[2]), hosts)
     assert (declared.verdict, declared.acts, declared.removals) == (Verdict.DEGRADED, True, (members(2)[0],))

@@ -155,9 +155,11 @@ def test_newer_data_needs_accept_loss(host: HostFacts, text: str) -> None:
     assert name(0) in accepted.loss
 
 
-def test_lost_gives_up_damaged_data_but_not_intact_data() -> None:
-    damaged = stopped(0, data(0, error="the write-ahead log cannot be read"))
-    assert verdict(damaged, emptied(1), emptied(2), given=inventory(lost=[0])).acts
+def test_lost_gives_up_only_data_that_cannot_be_read() -> None:
+    without_wal = data(0, error="the write-ahead log cannot be read")
+    assert verdict(stopped(0, replace(without_wal, db=None)), emptied(1), emptied(2), given=inventory(lost=[0])).acts
+    refused = verdict(stopped(0, without_wal), emptied(1), emptied(2), given=inventory(lost=[0]))
+    assert codes(refused) == ["restore-would-lose-data"]
     assert not verdict(stopped(0), emptied(1), emptied(2), given=inventory(lost=[0])).acts
 
 
