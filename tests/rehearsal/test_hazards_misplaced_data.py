@@ -187,12 +187,16 @@ def test_database_with_a_misplaced_wal_is_refused(lab3: Lab, script: str, phrase
 
 
 @full
-def test_misplaced_data_is_ignored_on_hosts_declared_lost(lab3: Lab, tmp_path: Path) -> None:
-    """The run counts the writes that it gives up, and the hosts rejoin as new members."""
+def test_misplaced_data_counts_on_hosts_declared_lost(lab3: Lab, tmp_path: Path) -> None:
+    """The run asks before it gives up the writes, and the hosts rejoin as new members."""
     writes = _behind(lab3)
     in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
     says = ["etcd-1.example.com: /var/lib/etcd/member.bak (revision", f"has up to {LATER} writes that no member has"]
-    recovers(lab3, writes[:-LATER], says, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
+    inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
+    refused(lab3, "unproven", ["[damaged-member-ahead] etcd-1.example.com"], inventory=inventory)
+    done = run(lab3, "--accept-loss", inventory=inventory)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab3, writes[:-LATER])
 
 
 @full

@@ -133,6 +133,7 @@ def leaves_out_lost(data: Data, pattern: str = "") -> Expectation:
 
     def verify(cluster: FakeCluster) -> None:
         result = cluster.recover()
+        assert result.advised.survivor not in cluster.situation.flags.lost, result
         if result.plan:
             assert result.plan.members, result
             assert result.plan.members.isdisjoint(cluster.situation.flags.lost), result

@@ -523,6 +523,12 @@ DECLARED_LOST = (
         cannot_arise={"k3s": "It has no --to-revision, and salvages a lost server's data by itself."},
     ),
     Hazard(
+        "the damaged data of a lost member is replayed",
+        Situation((stopped(BEHIND), stopped(None), failing(BAD_WAL)), LAST_LOST, to_revision="latest"),
+        leaves_out_lost(CURRENT),
+        cannot_arise={"k3s": "It has no --to-revision, and salvages a lost server's data by itself."},
+    ),
+    Hazard(
         "a snapshot is restored beside a lost member",
         Situation((stopped(None),) * 3, LAST_LOST, restore=BEHIND),
         leaves_out_lost(BEHIND),

@@ -23,6 +23,7 @@ from requorum.etcd.storage.wal.fork import Fork, Writes
 from requorum.hosts.diagnosis.assessment.means import Compare
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, revision_of
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
+from requorum.hosts.diagnosis.wording import salvage_command
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.run.choices import describe_choice, describe_keyless, describe_writes
@@ -157,6 +158,14 @@ def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
             f"and its entry in /etc/fstab instead, and then {rerun_with(salvage)}."
         )
         return Problem(CODE, newest.host, summary, lines(reveal, lose), evidence=Evidence.DAMAGED_DATA)
+    if inventory.consent.keeps_stopped(newest.host):  # As the survivor it would be started, so no flag is recommended.
+        if newest.opposite_loss:
+            keep = (
+                f"To keep the data of {newest.host}, {rerun_with(salvage)} in place of `--lost`. The host then stays."
+            )
+        else:
+            keep = lines("To keep that data, rebuild the cluster from it on the other hosts:", salvage_command())
+        return Problem(CODE, newest.host, summary, lines(keep, lose), evidence=Evidence.DAMAGED_DATA)
     remedy = lines("Do not start etcd on the damaged data, and do not delete it.", keep, lose)
     recommended = salvage if newest.is_recommended else give_up
     return Problem(CODE, newest.host, summary, remedy, recommended, Evidence.DAMAGED_DATA)
