@@ -31,7 +31,7 @@ class ServerMember(Member):
         return parse_metrics(self._run("read etcd's metrics", shell_script("remote/probes/process_load.sh") + request))
 
     def time_commits(self) -> list[float]:
-        return parse_commits(self._run("time a commit", commits_command("list_alarms")))
+        return parse_commits(self._run("time a commit", commits_command()))
 
     def _run(self, title: str, request: str) -> str:
         variables = assign(server_dir=self.server.settings.server_dir, gateway=self.server.gateway)

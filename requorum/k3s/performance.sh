@@ -12,15 +12,15 @@ print_metrics() {
     [ -z "$pid" ] || print_process_load "$pid"
 }
 
-# The request for `time_commits`.
+# The two requests of `time_commits`.
 list_alarms() {
     local seconds=$1 answer
-    if [ -z "$seconds" ]; then
-        curl --version
-        return
-    fi
     answer=$(ask_gateway "$server_dir" "$gateway/v3/maintenance/alarm" '{"action":"GET"}' "$seconds" 2>&1)
     echo "$answer"
     # curl also exits with 0 if etcd answers with an error.
     [[ $answer == *'"header"'* ]]
+}
+
+ask_for_empty_key() {
+    ask_gateway "$server_dir" "$gateway/v3/kv/range" '{}' "$1"
 }

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
 from requorum.common.problems import RefusalError
 from requorum.etcd.api.metrics import Metrics
+from requorum.etcd.api.responses import denial_in
+from requorum.etcd.api.timeouts import has_timed_out
 from requorum.remote import RemoteError
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.assessment import add_performance, measure_performance
+from requorum.run.performance.clients import LATE_SECONDS
 from requorum.run.performance.facts import COMMIT_SECONDS, QUICK_SECONDS, Member, count_commit, parse_election_timeout
 from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.metrics import MetricsReader
@@ -36,24 +40,21 @@ class PodMember(Member):
     def time_commits(self) -> list[float]:
         commits: list[float] = []
         # The survey's request for the status has shown what it costs to run etcdctl in this pod.
-        overhead = self.replica.status_seconds
+        # A slow disk can delay that request too, so it must not be enough to excuse a late commit.
+        overhead = min(self.replica.status_seconds, LATE_SECONDS - 2 * QUICK_SECONDS)
         for _ in range(2):
-            seconds, error = self._time("alarm", "list")
-            if seconds - overhead > QUICK_SECONDS and not error:  # The control node or the pod may be busier now.
-                overhead, _ = self._time("version")
+            seconds, error = _time(self.etcdctl.run_without_login, "alarm", "list")
+            if denial_in(error):
+                seconds, error = _time(self.etcdctl.run, "alarm", "list")
+            if seconds - overhead > QUICK_SECONDS:  # The control node, the pod or a name server may be slower now.
+                # etcd rejects an empty key without using its disk or its peers.
+                overhead, connect_error = _time(self.etcdctl.run_without_login, "get", "")
+                if error and has_timed_out(connect_error):
+                    break  # The failed request may never have reached the member.
             commits += count_commit(seconds - overhead, error)
             if error or commits[-1] > QUICK_SECONDS:
                 break
         return commits
-
-    def _time(self, *words: str) -> tuple[float, str]:
-        """Return how many seconds a command has taken, and its error."""
-        began = time.monotonic()
-        try:
-            self.etcdctl.run_without_login(*words, seconds=COMMIT_SECONDS)
-        except RemoteError as error:
-            return time.monotonic() - began, error.found
-        return time.monotonic() - began, ""
 
     def measure_live_bytes(self) -> int | None:
         if self.run.mode == "checks":  # Saving a snapshot takes a pod.
@@ -70,6 +71,16 @@ class PodMember(Member):
 
     def advise_on_quota(self, quota: int) -> str:
         return f"To raise it, set `quota-backend-bytes` to {quota} in the StatefulSet, or in its chart's values."
+
+
+def _time(run_etcdctl: Callable[..., str], *words: str) -> tuple[float, str]:
+    """Return how many seconds a command has taken, and its error."""
+    began = time.monotonic()
+    try:
+        run_etcdctl(*words, seconds=COMMIT_SECONDS)
+    except RemoteError as error:
+        return time.monotonic() - began, error.found
+    return time.monotonic() - began, ""
 
 
 def with_performance(run: StatefulSetRun) -> Diagnosis:

@@ -7,9 +7,11 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from lab import Lab, slowness
+from lab import Lab, slowness, wait
 from lab.client import Client
 from lab.parallel import in_parallel
+from lab.spec import Host
+from requorum.etcd.api.metrics import parse_metrics
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import write_conf
 from tests.rehearsal.k3s_clusters import Cluster, Operator, read_blocks
@@ -97,6 +99,36 @@ def test_a_slow_link_is_named(lab3: Lab) -> None:
     with slowness.delaying(lab3, "etcd-2", 0.3):
         checked = run(lab3, "checks/")
     assert findings(checked, "failure", "warning") == {("link-slow", "etcd-2")}
+
+
+def list_round_trips(lab: Lab, host: Host) -> list[float]:
+    """Return the mean round trip to each peer, once etcd has recorded two."""
+    with closing(lab.client(host)) as client:
+        recorded = parse_metrics("\n".join(client.metrics())).round_trips.values()
+    return [peer.seconds / peer.count for peer in recorded if peer.count > 1]
+
+
+def test_members_that_are_80_ms_apart_pass(lab3: Lab) -> None:
+    """etcd reports twice that round trip, which is more than its own alert and its default timers allow."""
+    writes = written(lab3, 20)
+    with ExitStack() as stack:
+        for host in lab3.hosts:
+            write_conf(lab3, host, "ETCD_ELECTION_TIMEOUT", "1000")
+            write_conf(lab3, host, "ETCD_HEARTBEAT_INTERVAL", "100")
+            stack.enter_context(slowness.delaying(lab3, host, 0.02))  # A round trip passes two such hosts twice.
+        in_parallel(lambda host: lab3.run(host, "systemctl restart etcd"), lab3.hosts)
+        lab3.wait_healthy()
+        for host in lab3.hosts:
+            wait.until(lambda h=host: len(list_round_trips(lab3, h)) == 2, "etcd records round trips", 120, 2)
+        print([list_round_trips(lab3, host) for host in lab3.hosts])
+        before = pids(lab3)
+
+        checked = run(lab3, "checks/")
+        assert (findings(checked, "failure"), checked.exit) == (set(), 0)
+        assert "link-slow" in {code for code, _ in findings(checked, "warning")}
+        assert_outcome(run(lab3), exit=0, outcome="healthy", verdict="healthy")
+        assert pids(lab3) == before
+    assert_cluster_complete(lab3, writes)
 
 
 def test_the_past_passes_under_load(past3: Lab) -> None:

@@ -39,10 +39,9 @@ def correct_activities(run: Run, performance: Performance) -> bool:
 
     Between two syncs, such a member looks as if it hung, or as if its disk were dead.
     """
-    slow = {problem.host for problem in performance.speed.having("failure", "warning")}
     syncing = {member.host for member in performance.members if any(member.syncs) and member.is_recent}
     corrected = {}
-    for name in slow & run.reached.keys():
+    for name in performance.slow_hosts & run.reached.keys():
         activity = run.reached[name].activity
         if activity is None or activity.state not in (State.HUNG, State.STUCK_IN_IO):
             continue
@@ -59,7 +58,7 @@ def correct_positions(run: Run, performance: Performance) -> bool:
 
     A slow member applies entries seconds after a peer has committed them. That peer then seems to have other writes.
     """
-    if not performance.speed.failures or not run.current_diagnosis.other_cluster:
+    if not performance.slow_hosts or not run.current_diagnosis.other_cluster:
         return False
     serving = [name for name, facts in run.reached.items() if facts.api.is_healthy]
     for name in serving:

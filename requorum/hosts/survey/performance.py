@@ -51,7 +51,8 @@ class HostMember(Member):
         return parse_metrics(self._run(f"#: read etcd's metrics\n{assign(pid=self.process.pid)}{functions}{request}"))
 
     def time_commits(self) -> list[float]:
-        return parse_commits(self._run(f"#: time a commit\n{CTL}{_functions()}{commits_command('list_alarms')}"))
+        request = commits_command(wrapper="log_in_if_denied")
+        return parse_commits(self._run(f"#: time a commit\n{CTL}{_functions()}{request}"))
 
     def _run(self, script: str) -> str:
         with suppress(RemoteError):

@@ -16,19 +16,24 @@ print_metrics() {
     print_process_load "$pid"
 }
 
-# The request for `time_commits`.
-list_alarms() {
-    local seconds=$1 error
-    if [ -z "$seconds" ]; then
-        ctl version
-        return
-    fi
-    # Most releases need no login for this, and checking a password takes longer than a commit.
-    error=$(etcd_login='' PATIENCE=${seconds}s ctl alarm list 2>&1) && return
-    if [[ -n $etcd_login && $error =~ user\ name|permission\ denied ]]; then
-        PATIENCE=${seconds}s ctl alarm list
+# Run this command, which is `time_commits` with its arguments, and log in only if etcd demands that.
+# Most releases list the alarms without a login, and checking a password takes longer than a commit.
+log_in_if_denied() {
+    local output
+    output=$(etcd_login='' "$@")
+    if [[ -n $etcd_login && $output =~ user\ name|permission\ denied ]]; then
+        "$@"
     else
-        echo "$error"
-        return 1
+        echo "$output"
     fi
+}
+
+# The two requests of `time_commits`.
+list_alarms() {
+    PATIENCE=${1}s ctl alarm list
+}
+
+ask_for_empty_key() {
+    # A login takes a commit.
+    etcd_login='' PATIENCE=${1}s ctl get ''
 }

@@ -59,7 +59,9 @@ def measure_performance(run: BaseRun, running: Sequence[Member], *, stops_runnin
     speed = judge_speed(cluster, periods)
     serving = [observed for observed in cluster if observed.member.is_serving]
     is_whole = run.current_diagnosis.verdict is Verdict.HEALTHY and len(serving) == len(cluster)
-    size = judge_size(serving, may_stall=is_whole and not speed.failures) if serving else Performance().size
+    # A defragmentation on a slow disk would turn a warning into an outage.
+    has_slow_member = bool(speed.failures or Performance(speed=speed).on_slow_disks)
+    size = judge_size(serving, may_stall=is_whole and not has_slow_member) if serving else Performance().size
     members = tuple(_summarize(observed, periods.get(observed.name)) for observed in cluster)
     too_slow = {problem.host for problem in speed.failures} & {observed.name for observed in serving}
     return Performance(members, speed, size, frozenset(too_slow))
@@ -127,8 +129,8 @@ def add_performance(
     run.journal.add(performance.as_record())
     slow = performance.speed.failures
     # Beside a member that is too slow, one that is slow only now and then may stop serving too.
-    causes = performance.speed.having("failure", "warning") if slow else []
-    diagnosis = _without_symptoms(diagnosis.with_plan(performance), causes)
+    explained = performance.slow_hosts if slow else set()
+    diagnosis = _without_symptoms(diagnosis.with_plan(performance), explained)
     if slow and diagnosis.verdict is Verdict.HEALTHY:
         meaning = "The cluster has quorum, but is too slow."
         diagnosis = replace(diagnosis, verdict=Verdict.DEGRADED, meaning=meaning, may_continue=False)
@@ -147,9 +149,8 @@ def add_performance(
     return replace(diagnosis, proof=(*diagnosis.proof, *map(str, warnings)))
 
 
-def _without_symptoms(diagnosis: SomeDiagnosis, causes: Sequence[Problem]) -> SomeDiagnosis:
-    """Remove the problems that the causes explain. A diagnosis that was refused stays refused."""
-    explained = {cause.host for cause in causes}
+def _without_symptoms(diagnosis: SomeDiagnosis, explained: set[str]) -> SomeDiagnosis:
+    """Remove the problems that slowness explains on these hosts. A diagnosis that was refused stays refused."""
     if not explained:
         return diagnosis
     kept = []
@@ -166,7 +167,7 @@ def _without_symptoms(diagnosis: SomeDiagnosis, causes: Sequence[Problem]) -> So
 def _check_given_up(performance: Performance, given_up: Collection[str]) -> list[Problem]:
     """Refuse to give up a member on a slow disk if one that stays is slow too, because the cluster would only be weaker."""
     leaving = performance.on_slow_disks.intersection(given_up)
-    staying = {problem.host for problem in performance.speed.having("failure", "warning")}.difference(given_up)
+    staying = performance.slow_hosts.difference(given_up)
     if not leaving or not staying:
         return []
     summary = (

@@ -40,8 +40,8 @@ class Member(ABC):
     def time_commits(self) -> list[float]:
         """List the alarms through this member, which takes a commit, and return how many seconds that took.
 
-        If it was quick, do it once more, because a stalling disk lets some requests through. Leave out the time that
-        the client needs to start, and any request that has not reached the member.
+        If it was quick, do it once more, because a stalling disk lets some requests through. Leave out the client's
+        start, the name lookup, the connection and the handshake, and any request that has not reached the member.
         """
 
     @abstractmethod
@@ -91,10 +91,13 @@ def parse_commits(output: str) -> list[float]:
     return commits
 
 
-def commits_command(function: str) -> str:
-    """Return the lines that time commits with a shell function, as remote/probes/commits.sh describes it."""
-    request = call("time_commits", function, COMMIT_SECONDS, round(QUICK_SECONDS * 1000))
-    return shell_script("remote/probes/commits.sh") + request
+def commits_command(wrapper: str = "") -> str:
+    """Return the lines that time commits, as an argument of the shell function `wrapper` if there is one.
+
+    The script must define `list_alarms` and `ask_for_empty_key`, as remote/probes/commits.sh describes them.
+    """
+    request = call("time_commits", "list_alarms", "ask_for_empty_key", COMMIT_SECONDS, round(QUICK_SECONDS * 1000))
+    return shell_script("remote/probes/commits.sh") + f"{wrapper} {request}".lstrip()
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,8 +172,16 @@ class Observed:
         after: float | None = getattr(self.latest, counter)
         return None if before is None or after is None else after - before
 
+    @property
+    def usual_round_trip(self) -> float:
+        """The mean round trip to its farthest peer since etcd started; 0 if none is recorded."""
+        return max(self.round_trips(since_start=True).values(), default=0)
+
     def round_trips(self, *, since_start: bool) -> dict[str, float]:
-        """Return the mean round trip to each peer for which etcd has recorded one, by the peer's ID."""
+        """Return the mean round trip to each peer for which etcd has recorded one, by the peer's ID.
+
+        Half of etcd's probes open a new connection, so this can be twice the round trip of the network.
+        """
         means = {}
         for peer, total in self.latest.round_trips.items():
             before = RoundTrips() if since_start else self.first.round_trips.get(peer, RoundTrips())

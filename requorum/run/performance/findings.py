@@ -8,6 +8,7 @@ from requorum.audit.journal.records import MemberMeasured, PerformanceFinding, P
 from requorum.common.problems import Problem
 
 DISK_SLOW = "disk-slow"
+LINK_SLOW = "link-slow"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,12 @@ class Performance:
     size: Findings = Findings(unknown="no member serves")
     too_slow: frozenset[str] = frozenset()
     """The members that serve reads, but do not count as healthy."""
+
+    @property
+    def slow_hosts(self) -> set[str]:
+        """The hosts whose etcd is slow, at least now and then. One that is only far away is not among them."""
+        warned = [problem for problem in self.speed.having("warning") if problem.code != LINK_SLOW]
+        return {problem.host for problem in (*self.speed.failures, *warned)}
 
     @property
     def on_slow_disks(self) -> set[str]:

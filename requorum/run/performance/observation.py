@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 
 from requorum.common.threads import map_concurrently
-from requorum.run.performance import speed
+from requorum.run.performance import clients, speed
 from requorum.run.performance.facts import QUICK_SECONDS, Member, Observed, Reading
 
 WINDOW_SECONDS = 12
@@ -70,12 +70,12 @@ def _is_suspect(observed: Observed) -> bool:
 
 
 def _is_commit_slow(observed: Observed) -> bool:
-    limit = QUICK_SECONDS
-    round_trip = max(observed.round_trips(since_start=True).values(), default=0)
-    if round_trip > speed.longest_round_trip(observed.member):
-        limit = min(limit, 0.8 * round_trip)  # A commit takes one round trip at least, if the link is still slow.
+    round_trip = observed.usual_round_trip
+    if 2 * round_trip > clients.election_seconds(observed):
+        limit = min(QUICK_SECONDS, round_trip / 2)  # If the link is still this slow, it may cause elections.
     else:
-        limit += 2 * round_trip  # The members may be far apart on purpose.
+        # The members may be far apart on purpose.
+        limit = min(QUICK_SECONDS + 2 * round_trip, clients.late_seconds(observed))
     return max(observed.commits[-2:], default=0) > limit
 
 

@@ -1,7 +1,7 @@
 """Decide whether members are too slow, and why.
 
-Invariant: only what was observed for MINIMUM_SECONDS in this run can be a failure or a warning. etcd's counters from before
-give a note at most. The limits for a failure are those of etcd's own alerts.
+Invariant: only what was observed for MINIMUM_SECONDS in this run can be a failure, and only if the clients suffer, which
+clients.py decides. etcd's counters from before give a note, or a warning if a request of this run confirms them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,9 @@ from requorum.common.text import plural, size
 from requorum.common.times import age, duration
 from requorum.common.wording import lines
 from requorum.etcd.api.metrics import Durations
-from requorum.run.performance.facts import COMMIT_SECONDS, DEFAULT_ELECTION_SECONDS, QUICK_SECONDS, Member, Observed
+from requorum.run.performance import clients
+from requorum.run.performance.clients import ROUND_TRIPS_PER_ELECTION
+from requorum.run.performance.facts import COMMIT_SECONDS, QUICK_SECONDS, Observed
 from requorum.run.performance.findings import DISK_SLOW, Finding, Findings
 
 MINIMUM_SECONDS = 8
@@ -26,7 +28,13 @@ GOAL_SYNC_SECONDS = 0.016
 SLOW_SHARE = 0.01
 MINIMUM_SYNCS = 100
 _SLOW_ROUND_TRIP = 0.15
-_ROUND_TRIPS_PER_ELECTION = 10
+_LEAST_SHARE_OF_ROUND_TRIP = 0.4
+"""A commit takes at least one round trip of the network, which is about half of etcd's figure or more."""
+_LINK_REMEDY = (
+    "Check the network between these members. etcd's figure can be twice what ping shows. If they are meant to be this "
+    "far apart, give every member an `election-timeout` of ten times that figure, and a `heartbeat-interval` of a tenth "
+    "of the timeout."
+)
 _KEEP_MEMBERS = "Restarting or replacing a member does not remove this cause."
 
 
@@ -55,7 +63,10 @@ def judge_speed(cluster: Sequence[Observed], periods: Mapping[str, Period]) -> F
     findings = _add_shared_storage(findings, len(cluster))
     # A member without CPU or memory also answers its peers late, which looks like a slow link.
     starved = {finding.problem.host for finding in findings if finding.problem.code != DISK_SLOW}
-    findings += _check_links([observed for observed in cluster if observed.name not in starved])
+    has_failure = any(finding.severity == "failure" for finding in findings)
+    findings += _check_links(
+        [observed for observed in cluster if observed.name not in starved], has_other_cause=has_failure
+    )
     if not any(finding.severity != "note" for finding in findings):
         findings += _check_timers(cluster, periods)
     # One slow member can delay the commits of all, so the others are not blamed as well.
@@ -78,26 +89,11 @@ def find_local_causes(observed: Observed) -> list[Finding]:
     return list(filter(None, (_check_disk(observed), _check_cpu(observed), _check_memory(observed))))
 
 
-def longest_round_trip(member: Member) -> float:
-    """Return the round trip above which a link is too slow for a member."""
-    return max(_SLOW_ROUND_TRIP, _election_seconds(member) / _ROUND_TRIPS_PER_ELECTION)
-
-
-def _election_seconds(member: Member) -> float:
-    return member.election_seconds or DEFAULT_ELECTION_SECONDS
-
-
-def _is_late(observed: Observed) -> bool:
-    """Return whether a member cannot commit in time."""
-    limit = min(max(1.0, _election_seconds(observed.member)), COMMIT_SECONDS)
-    return len(observed.commits) > 1 and (observed.commit_seconds or 0) >= limit
-
-
-def _rate_commits(observed: Observed) -> Severity | None:
-    """Return how bad a member's commits are; None if they are quick, or were not timed."""
-    if _is_late(observed):
-        return "failure"
-    return "warning" if (observed.commit_seconds or 0) > QUICK_SECONDS else None
+def _rate_shortage(observed: Observed) -> Severity | None:
+    """Return how bad a lack of CPU or memory would be; None if there is no sign that it slows the member down."""
+    if (observed.commit_seconds or 0) > QUICK_SECONDS or clients.is_late(observed):
+        return clients.rate_cause(observed)
+    return None
 
 
 def _describe_commits(observed: Observed) -> str:
@@ -107,6 +103,8 @@ def _describe_commits(observed: Observed) -> str:
     failed = sum(commit >= COMMIT_SECONDS for commit in observed.commits)
     if failed:
         return f"{failed} of {plural(len(observed.commits), 'test request')} did not commit within {COMMIT_SECONDS} s."
+    if seconds < clients.late_seconds(observed) and clients.is_late(observed):
+        return f"Test requests took up to {duration(max(observed.commits))} to commit."
     return f"A test request typically took {duration(seconds)} to commit."
 
 
@@ -124,18 +122,16 @@ def _check_disk(observed: Observed) -> Finding | None:
     operations = kinds[kind]
     slow_count = operations.count_over(SLOW_SYNC_SECONDS)
     slow_seconds = operations.seconds_over(SLOW_SYNC_SECONDS)
-    severity: Severity = "failure"
+    is_late = clients.is_late(observed)
     # Without a leader, a member syncs only now and then.
-    is_typical = 2 * slow_count >= operations.count > 0 and (_is_late(observed) or not observed.member.is_serving)
-    if slow_seconds >= window / 3 or is_typical:
+    is_typical = 2 * slow_count >= operations.count > 0 and (is_late or not observed.member.is_serving)
+    is_frequent = slow_count > 1 and slow_count >= SLOW_SHARE * operations.count
+    if slow_seconds >= window / 3 or is_typical or is_frequent:
         figure = _describe_slow_operations(observed, kind, operations)
-    elif _is_late(observed) and _is_mostly_waiting(observed):
+    elif is_late and _is_mostly_waiting(observed):
         # etcd measures neither a sync that has not ended, nor a write that blocks.
         waiting = sum(bool(reading.metrics.waiting_threads) for reading in observed.readings)
         figure = f"etcd was waiting for it in {waiting} of {len(observed.readings)} samples."
-    elif slow_count > 1 and slow_count >= SLOW_SHARE * operations.count:
-        severity = "warning"
-        figure = _describe_slow_operations(observed, kind, operations)
     else:
         return None
     timers = ""
@@ -149,7 +145,7 @@ def _check_disk(observed: Observed) -> Finding | None:
         _describe_elections(observed),
     )
     remedy = f"Find what else loads the disk with etcd's data, or give etcd faster storage. {_KEEP_MEMBERS}"
-    return Finding(severity, Problem("disk-slow", observed.name, summary, remedy))
+    return Finding(clients.rate_cause(observed), Problem("disk-slow", observed.name, summary, remedy))
 
 
 def _describe_slow_operations(observed: Observed, kind: str, operations: Durations) -> str:
@@ -193,7 +189,7 @@ def _add_shared_storage(findings: list[Finding], member_count: int) -> list[Find
 
 def _check_cpu(observed: Observed) -> Finding | None:
     is_starved = not observed.member.is_serving and _is_starved(observed)
-    severity = "failure" if is_starved else _rate_commits(observed)
+    severity = clients.rate_cause(observed) if is_starved else _rate_shortage(observed)
     if severity is None:
         return None
     window = observed.seconds
@@ -218,7 +214,7 @@ def _is_starved(observed: Observed) -> bool:
 
 
 def _check_memory(observed: Observed) -> Finding | None:
-    severity = _rate_commits(observed)
+    severity = _rate_shortage(observed)
     if severity is None:
         return None
     window = observed.seconds
@@ -246,15 +242,45 @@ def _check_memory(observed: Observed) -> Finding | None:
 # Links and timers
 
 
-def _check_links(cluster: Sequence[Observed]) -> list[Finding]:
+def _check_links(cluster: Sequence[Observed], *, has_other_cause: bool) -> list[Finding]:
+    """Return the slow links. With `has_other_cause`, a disk, the CPU or the memory explains why clients suffer."""
     present = _find_slow_links([observed for observed in cluster if observed.seconds >= MINIMUM_SECONDS])
+    links = present or _find_slow_links(cluster, since_start=True)
     if present:
-        window = max(observed.seconds for observed in cluster)
-        return _blame_links(present, "failure", "is", f"In the last {age(window)}")
-    past = _find_slow_links(cluster, since_start=True)
-    uptime = max((observed.uptime or 0 for observed in cluster), default=0)
-    period = f"On average over up to {age(uptime)}" if uptime else "On average since etcd started"
-    return _blame_links(past, "note", "has been", period)
+        period = f"In the last {age(max(observed.seconds for observed in cluster))}"
+    else:
+        uptime = max((observed.uptime or 0 for observed in cluster), default=0)
+        period = f"On average over up to {age(uptime)}" if uptime else "On average since etcd started"
+
+    findings = []
+    for host, peers in _group_links(links).items():
+        ends = [observed for observed in cluster if observed.name == host or observed.name in peers]
+        round_trip = max(peers.values())
+        slowest = max(ends, key=lambda observed: observed.commit_seconds or 0)
+        severity: Severity = "note"
+        if present and not has_other_cause and any(_is_harmed_by_link(observed, round_trip) for observed in ends):
+            severity = "failure"
+        elif present or (slowest.commit_seconds or 0) >= _LEAST_SHARE_OF_ROUND_TRIP * round_trip:
+            severity = "warning"
+
+        figures = " and ".join(f"{duration(seconds)} to {peer}" for peer, seconds in sorted(peers.items()))
+        subject = "Its network" if len(peers) > 1 else f"The link to {min(peers)}"
+        verb = "has been" if severity == "note" else "is"
+        summary = f"{subject} {verb} slow. {period}, etcd measured a round trip of {figures}."
+        remedy = ""
+        if severity != "note":
+            summary = _sentences(summary, _describe_commits(slowest), _describe_elections(slowest))
+            remedy = _LINK_REMEDY
+        findings.append(Finding(severity, Problem("link-slow", host, summary, remedy)))
+    return findings
+
+
+def _is_harmed_by_link(observed: Observed, round_trip: float) -> bool:
+    """Return whether a member's clients suffer, and a link with this round trip can be the reason."""
+    if clients.keeps_losing_leader(observed):
+        return True
+    # A commit takes two round trips, and may have to wait for the one before it.
+    return clients.do_clients_suffer(observed) and 4 * round_trip >= clients.LATE_SECONDS
 
 
 def _find_slow_links(cluster: Sequence[Observed], *, since_start: bool = False) -> dict[frozenset[str], float]:
@@ -262,30 +288,23 @@ def _find_slow_links(cluster: Sequence[Observed], *, since_start: bool = False) 
     names = {f"{observed.member.status.member_id:x}": observed.name for observed in cluster if observed.member.status}
     links: dict[frozenset[str], float] = {}
     for observed in cluster:
+        limit = max(_SLOW_ROUND_TRIP, clients.election_seconds(observed) / ROUND_TRIPS_PER_ELECTION)
         for peer, seconds in observed.round_trips(since_start=since_start).items():
-            if peer in names and seconds > longest_round_trip(observed.member):
+            if peer in names and seconds > limit:
                 pair = frozenset((observed.name, names[peer]))
                 links[pair] = max(seconds, links.get(pair, 0))
     return links
 
 
-def _blame_links(links: dict[frozenset[str], float], severity: Severity, verb: str, period: str) -> list[Finding]:
-    """Report the slow links under as few members as possible, because one host's network slows all of its links."""
-    findings = []
+def _group_links(links: dict[frozenset[str], float]) -> dict[str, dict[str, float]]:
+    """Return the round trips to the peers of as few members as possible. One host's network slows all of its links."""
+    peers_by_host = {}
     while links:
         ends = Counter(name for pair in links for name in pair)
         host = max(sorted(ends), key=ends.__getitem__)
-        peers = {min(pair - {host}): seconds for pair, seconds in links.items() if host in pair}
+        peers_by_host[host] = {min(pair - {host}): seconds for pair, seconds in links.items() if host in pair}
         links = {pair: seconds for pair, seconds in links.items() if host not in pair}
-        figures = " and ".join(f"{duration(seconds)} to {peer}" for peer, seconds in sorted(peers.items()))
-        subject = "Its network" if len(peers) > 1 else f"The link to {min(peers)}"
-        summary = f"{subject} {verb} slow. {period}, etcd measured a round trip of {figures}."
-        remedy = (
-            "Check the network between these members. If they are meant to be this far apart, give every member "
-            "an `election-timeout` of ten round trips or more, and a `heartbeat-interval` of about one."
-        )
-        findings.append(Finding(severity, Problem("link-slow", host, summary, remedy if severity != "note" else "")))
-    return findings
+    return peers_by_host
 
 
 def _check_timers(cluster: Sequence[Observed], periods: Mapping[str, Period]) -> list[Finding]:
@@ -299,7 +318,7 @@ def _check_timers(cluster: Sequence[Observed], periods: Mapping[str, Period]) ->
         round_trips = observed.round_trips(since_start=False) or observed.round_trips(since_start=True)
         round_trip = max(round_trips.values(), default=0)
         sync = period.syncs.exceeded_by(SLOW_SHARE) if period.syncs.count >= MINIMUM_SYNCS else 0
-        if election < _ROUND_TRIPS_PER_ELECTION * round_trip <= _ROUND_TRIPS_PER_ELECTION * _SLOW_ROUND_TRIP:
+        if election < ROUND_TRIPS_PER_ELECTION * round_trip <= ROUND_TRIPS_PER_ELECTION * _SLOW_ROUND_TRIP:
             figure = f"a round trip of {duration(round_trip)}"
         elif election <= 2 * sync < 2 * SLOW_SYNC_SECONDS:
             figure = f"its disk, where 1 % or more of the syncs took over {duration(sync)} {period}"
@@ -309,7 +328,7 @@ def _check_timers(cluster: Sequence[Observed], periods: Mapping[str, Period]) ->
         elections = ""
         changes = observed.increase("leader_changes") or 0
         if observed.seconds >= MINIMUM_SECONDS and changes:
-            severity = "failure" if changes > 1 else "warning"
+            severity = "failure" if clients.keeps_losing_leader(observed) else "warning"
             elections = f"In the last {age(observed.seconds)}, it saw {plural(int(changes), 'leader change')}."
         summary = _sentences(f"Its election timeout of {duration(election)} is too short for {figure}.", elections)
         remedy = "Raise `election-timeout` and `heartbeat-interval`, to the same values on every member."
@@ -323,19 +342,19 @@ def _check_timers(cluster: Sequence[Observed], periods: Mapping[str, Period]) ->
 def _check_commits(cluster: Sequence[Observed], explained: set[str]) -> list[Finding]:
     findings = []
     for observed in cluster:
-        severity = _rate_commits(observed)
         # The diagnosis explains why a member does not serve.
-        if severity is None or not observed.member.is_serving or observed.waited < MINIMUM_SECONDS:
+        if not observed.member.is_serving or observed.waited < MINIMUM_SECONDS:
             continue
-        if severity == "warning" and (explained or (observed.commit_seconds or 0) < 2 * QUICK_SECONDS):
+        is_slow = (observed.commit_seconds or 0) >= 2 * QUICK_SECONDS
+        if not clients.is_late(observed) and (explained or not is_slow):
             continue
-        cause = "Its metrics show no cause." if observed.has_metrics else "Its metrics could not be read."
+        cause = "Its metrics do not explain that." if observed.has_metrics else "Its metrics could not be read."
         summary = (
             f"It serves reads, but was slow to commit in the last {age(observed.waited)}. "
             f"{_describe_commits(observed)} {cause}"
         )
         remedy = "Look at the clients' load, at the leader's host, and at packet loss between the members."
-        findings.append(Finding(severity, Problem("commits-slow", observed.name, summary, remedy)))
+        findings.append(Finding(clients.rate_cause(observed), Problem("commits-slow", observed.name, summary, remedy)))
     return findings
 
 

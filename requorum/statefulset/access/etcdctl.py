@@ -87,15 +87,10 @@ class Etcdctl:
         return Obstacle.NO_ANSWER
 
     def run_without_login(self, *words: str, seconds: int = 5) -> str:
-        """As `run`, but log in only if etcd demands that. Checking a password takes longer than most requests."""
+        """As `run`, but without a login if the pod allows that. Checking a password takes longer than most requests."""
         if self._has_other_endpoints or self._credentials.pem:
             return self.run(*words, seconds=seconds)
-        try:
-            return self._run_in_member(words, seconds, "", has_shell=False)
-        except EtcdctlError as error:
-            if not (denial_in(error.found) and self._needs_shell):
-                raise
-        return self.run(*words, seconds=seconds)
+        return self._run_in_member(words, seconds, "", has_shell=False)
 
     def advise(self, *words: str, seconds: int) -> str:
         """Return a command for this member as a line of advice. If etcdctl needs a password, it asks for it."""

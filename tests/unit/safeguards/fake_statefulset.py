@@ -166,8 +166,10 @@ class FakeKubectl(Kubectl):
                 return self._situation.ask_etcd(name, "hash")
             case ["alarm", "list"] if self._situation.member(name).sync_seconds > 1:
                 raise EtcdctlError("etcdserver: request timed out")
-            case ["alarm", "list"] | ["version"]:
+            case ["alarm", "list"]:
                 return ""
+            case ["get", ""] if "--from-key" not in words:
+                raise EtcdctlError("etcdserver: key is not provided")
             case ["member", "list"]:
                 return self._situation.ask_etcd(name, "members")
             case ["get", "requorum/probe"]:

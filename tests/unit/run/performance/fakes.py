@@ -59,6 +59,8 @@ class FakeMember(Member):
     commit: float | None = None
     """By default, a commit takes as long as a sync."""
     first_commit: float | None = None
+    stall: float | None = None
+    """Every third round of requests takes this long."""
     round_trips: dict[str, float] = field(default_factory=dict)
     past_round_trip: float = 0.001
     rates: dict[str, float] = field(default_factory=dict)
@@ -86,6 +88,8 @@ class FakeMember(Member):
         seconds = min(self.sync if self.commit is None else self.commit, COMMIT_SECONDS)
         if self.first_commit and not self.requests:
             seconds = self.first_commit
+        if self.stall and len(self.requests) % 3 == 0:
+            seconds = self.stall
         self.requests.append(seconds)
         return [seconds] if seconds > 0.25 else [seconds, seconds]
 

@@ -100,7 +100,7 @@ def test_too_few_samples_are_reported(measure):
     assert listed(measure(past_syncs=(3.0,) * 5)) == {("too-few-samples", "")}
 
 
-@pytest.mark.parametrize("seconds", [0.7, 3, 9])
+@pytest.mark.parametrize("seconds", [1.2, 3, 9])
 def test_one_slow_disk_is_named_with_its_figure(measure, seconds):
     performance = measure(second={"sync": seconds}, commit=seconds)
     assert listed(performance, "failure", "warning") == {("disk-slow", "m2")}
@@ -126,8 +126,70 @@ def test_the_counters_of_another_process_are_not_subtracted(measure):
     assert "disk-slow" not in {code for code, _ in listed(performance)}
 
 
+ELECTIONS = {"etcd_server_leader_changes_seen_total": 0.5}
+CAUSES = {
+    "disk-slow": {"sync": 0.6},
+    "link-slow": {"round_trips": {"2": 0.4, "3": 0.4}},
+    "cpu-short": {"rates": {"host_cpu_wait_seconds": 1}},
+    "memory-short": {"rates": {"host_major_faults": 500}},
+}
+
+
+@pytest.mark.parametrize("code", CAUSES)
+@pytest.mark.parametrize("election_seconds", [1.0, 3.0])
+@pytest.mark.parametrize(
+    ("effect", "severity"),
+    [
+        pytest.param({"commit": 0.7}, "warning", id="in time"),
+        pytest.param({"commit": 1.5}, "failure", id="late"),
+        pytest.param({"commit": 0.7, "stall": 4}, "failure", id="stalls"),
+        pytest.param({"commit": 0.7, "rates": ELECTIONS}, "failure", id="elections"),
+    ],
+)
+def test_a_cause_fails_only_if_clients_suffer(measure, new_run, code, election_seconds, effect, severity):
+    rates = CAUSES[code].get("rates", {}) | effect.get("rates", {})
+    performance = measure(CAUSES[code] | effect | {"rates": rates}, election_seconds=election_seconds)
+    assert listed(performance, "failure", "warning") == listed(performance, severity) == {(code, "m1")}
+    diagnosis = add_performance(new_run("recovery"), HEALTHY, performance)
+    assert bool(diagnosis.problems) == (severity == "failure")
+
+
+FAR_APART = {"past_round_trip": 0.167, "commit": 0.17, "round_trips": {"1": 0.167, "2": 0.167, "3": 0.167}}
+"""What etcd reports for members that are 80 ms apart."""
+
+
+@pytest.fixture
+def measure_far_apart(measure):
+    def measure_three(*details):
+        members = []
+        for number, own in zip("123", (*details, {}, {}, {}), strict=False):
+            round_trips = {peer: seconds for peer, seconds in FAR_APART["round_trips"].items() if peer != number}
+            members.append(FAR_APART | {"round_trips": round_trips} | own)
+        return measure(*members)
+
+    return measure_three
+
+
+def test_members_that_are_80_ms_apart_get_a_warning_without_a_wait(measure_far_apart, clock):
+    performance = measure_far_apart()
+    assert {code for code, _ in listed(performance, "warning")} == {"link-slow"}
+    assert listed(performance, "failure") == set()
+    assert clock.seconds == 0
+
+
+def test_a_long_distance_is_not_blamed_for_commits_that_it_cannot_explain(measure_far_apart):
+    assert listed(measure_far_apart({"commit": 3}), "failure") == {("commits-slow", "m1")}
+
+
+def test_a_long_distance_does_not_prevent_replacing_a_member_on_a_slow_disk(measure_far_apart, new_run):
+    performance = measure_far_apart({}, {}, {"sync": 3, "commit": 3})
+    assert listed(performance, "failure") == {("disk-slow", "m3")}
+    assert ("link-slow", "m1") in listed(performance, "warning")
+    assert add_performance(new_run("recovery"), Diagnosis(Verdict.DEGRADED, ()), performance, ["m3"]).acts
+
+
 def test_a_slow_network_is_blamed_on_the_host_that_all_slow_links_have(measure):
-    far = {"commit": 0.4, "round_trips": {"1": 0.4, "2": 0.4}}
+    far = {"commit": 1.2, "round_trips": {"1": 0.4, "2": 0.4}}
     performance = measure({"round_trips": {"2": 0.001, "3": 0.4}}, {"round_trips": {"1": 0.001, "3": 0.4}}, far)
     assert listed(performance, "failure", "warning") == {("link-slow", "m3")}
     assert "400 ms to m1 and 400 ms to m2" in performance.speed.failures[0].summary
@@ -199,8 +261,9 @@ def test_the_mildest_remedy_is_printed_with_the_leader_last(measure, in_use, liv
     assert [line.strip() for line in problem.remedy.splitlines() if line.startswith(" ")] == commands
 
 
-def test_no_defragmentation_is_advised_while_a_member_is_slow(measure):
-    [problem] = measure(second={"sync": 3}, size=900 * 10**6).size.having("warning")
+@pytest.mark.parametrize("sync", [0.7, 3])
+def test_no_defragmentation_is_advised_while_a_member_is_slow(measure, sync):
+    [problem] = measure(second={"sync": sync}, size=900 * 10**6).size.having("warning")
     assert "  defragment" not in problem.remedy
 
 
