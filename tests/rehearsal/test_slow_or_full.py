@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import re
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 
 from lab import Lab, slowness, wait
 from lab.client import Client
 from lab.parallel import in_parallel
-from lab.spec import Host
-from requorum.etcd.api.metrics import parse_metrics
+from requorum.etcd.api.metrics import RoundTrips, parse_metrics
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import write_conf
 from tests.rehearsal.k3s_clusters import Cluster, Operator, read_blocks
@@ -101,28 +101,43 @@ def test_a_slow_link_is_named(lab3: Lab) -> None:
     assert findings(checked, "failure", "warning") == {("link-slow", "etcd-2")}
 
 
-def list_round_trips(lab: Lab, host: Host) -> list[float]:
-    """Return the mean round trip to each peer, once etcd has recorded two."""
-    with closing(lab.client(host)) as client:
-        recorded = parse_metrics("\n".join(client.metrics())).round_trips.values()
-    return [peer.seconds / peer.count for peer in recorded if peer.count > 1]
+@contextmanager
+def far_apart(lab: Lab, round_trip: float) -> Iterator[None]:
+    with ExitStack() as stack:
+        for host in lab.hosts:
+            stack.enter_context(slowness.delaying(lab, host, round_trip / 4))  # It passes two such hosts twice.
+        yield
+
+
+def wait_for_round_trips(lab: Lab, recordings: int) -> None:
+    """Wait until the last member has recorded its round trips this many more times, which it does every 30 seconds."""
+
+    def read() -> RoundTrips:
+        with closing(lab.client(lab.hosts[-1])) as client:
+            peers = parse_metrics("\n".join(client.metrics())).round_trips.values()
+        return RoundTrips(sum(peer.count for peer in peers), sum(peer.seconds for peer in peers))
+
+    for _ in range(recordings):
+        before = read()
+        wait.until(lambda count=before.count: read().count >= count + 4, "two probes of two peers", 90, 1)
+        after = read()
+        print(f"etcd recorded {(after.seconds - before.seconds) / (after.count - before.count):.3f} s")
 
 
 def test_members_that_are_80_ms_apart_pass(lab3: Lab) -> None:
     """etcd reports twice that round trip, which is more than its own alert and its default timers allow."""
     writes = written(lab3, 20)
-    with ExitStack() as stack:
-        for host in lab3.hosts:
-            write_conf(lab3, host, "ETCD_ELECTION_TIMEOUT", "1000")
-            write_conf(lab3, host, "ETCD_HEARTBEAT_INTERVAL", "100")
-            stack.enter_context(slowness.delaying(lab3, host, 0.02))  # A round trip passes two such hosts twice.
+    for host in lab3.hosts:
+        write_conf(lab3, host, "ETCD_ELECTION_TIMEOUT", "1000")
+        write_conf(lab3, host, "ETCD_HEARTBEAT_INTERVAL", "100")
+    # etcd's figure is smoothed, and starts at zero. Without a longer distance at first, its mean would need many minutes.
+    with far_apart(lab3, 0.2):
         in_parallel(lambda host: lab3.run(host, "systemctl restart etcd"), lab3.hosts)
         lab3.wait_healthy()
-        for host in lab3.hosts:
-            wait.until(lambda h=host: len(list_round_trips(lab3, h)) == 2, "etcd records round trips", 120, 2)
-        print([list_round_trips(lab3, host) for host in lab3.hosts])
+        wait_for_round_trips(lab3, 2)
+    with far_apart(lab3, 0.08):
+        wait_for_round_trips(lab3, 3)
         before = pids(lab3)
-
         checked = run(lab3, "checks/")
         assert (findings(checked, "failure"), checked.exit) == (set(), 0)
         assert "link-slow" in {code for code, _ in findings(checked, "warning")}
