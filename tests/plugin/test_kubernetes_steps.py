@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal.records import ChangeEnded
+from requorum.audit.journal.records import ChangeEnded, StepEnded
 from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import Project
 
@@ -65,6 +65,43 @@ def test_plan_stops_before_the_force_and_starts_the_survivor_first(kubernetes: P
     ]
     assert [one for one in dict.fromkeys(changes) if one[0] in dict(wanted)] == wanted
     assert "test_api_servers_ready" not in dict(changes)
+
+
+API_IS_DOWN = """
+from requorum.hosts.clients.kubernetes.fixture import ControlPlane
+from requorum.hosts.clients.kubernetes.verify import Verifier
+from requorum.hosts.recovery import locks
+from requorum.plugin.steps.assertions import ProblemsFoundError
+
+
+def exits(verifier):
+    raise ProblemsFoundError([Problem("kubernetes-not-ready", "a", "It exits.")])
+
+
+locks.lock_all_hosts = lambda run: None
+Verifier.check_starting = Verifier.check_writes = exits
+for method in ("stop", "start", "release_leases", "remove_originals", "not_stopped", "still_parked"):
+    setattr(ControlPlane, method, lambda *arguments: [])
+"""
+LAST_STEP = """
+from requorum.api import ACTS, step
+
+
+@step(79, "End the recovery", on="bastion", when=ACTS)
+def test_end():
+    pass
+"""
+
+
+def test_api_server_that_stays_down_fails_once_and_lets_the_recovery_end(kubernetes: Project) -> None:
+    with (kubernetes.folder / "conftest.py").open("a") as file:
+        file.write(API_IS_DOWN)
+    (kubernetes.folder / "runbook/test_end.py").write_text(LAST_STEP)
+    result = kubernetes.run()
+    result.assert_output(1, "etcd is recovered")
+    outcomes = {ended.step.partition("[")[0]: ended.outcome for ended in kubernetes.records(StepEnded)}
+    steps = ("test_api_servers_ready", "test_verify_kubernetes", "test_end")
+    assert [outcomes[step] for step in steps] == ["failed", "skipped", "passed"]
 
 
 def test_preconditions_find_a_copy_of_a_manifest(kubernetes: Project) -> None:

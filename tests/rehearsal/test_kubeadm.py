@@ -5,18 +5,21 @@ The last host survives. Emptied, the first host bootstraps a cluster of one with
 
 from __future__ import annotations
 
+import copy
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, checksums, kubernetes, wait
+from lab import Lab, checksums, kubernetes, machine, wait
 from lab.kubelet import MANIFESTS
 from requorum.etcd.bump import MARGIN
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
 from tests.rehearsal.init_runs import init_and_check
+from tests.rehearsal.k3s_clusters import read_blocks
 from tests.rehearsal.kubeadm_clusters import (
     VERSION,
     ApiLoad,
@@ -197,6 +200,60 @@ def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(
 
     assert_recovered(run(lab), "lost", "3 of 3 members")
     assert_control_plane(lab, objects)
+
+
+def reboot_with_new_address(lab: Lab, directory: Path) -> Lab:
+    """Give the only node another address, as DHCP would, and return a view of the lab with it."""
+    [host] = lab.hosts
+    new = f"{host.address.rpartition('.')[0]}.110"
+    files = "/usr/lib/systemd/system/host0.service /etc/default/kubelet /etc/hosts"
+    lab.run(host, f"sed -i 's/{host.address}/{new}/' {files} && sync")
+    lab.power_off(host)
+    with (lab.secrets / "known_hosts").open("a", encoding="ascii") as known_hosts:
+        known_hosts.write(f"{new} {(lab.secrets / host.short / 'ssh_host_ed25519_key.pub').read_text('ascii')}")
+    moved = copy.copy(lab)
+    moved.hosts = moved.machines = (replace(host, address=new),)
+    moved.inventory_path = edited(lab, directory / "moved.yaml", (host.address, new))
+    machine.switch_on(lab.record, host)
+    machine.wait_reachable(lab.record, moved.hosts[0])
+    failed = "grep -rqs 'cannot assign requested' /var/log/pods"
+    wait.until(lambda: moved.run(host.short, failed, check=False).returncode == 0, "etcd cannot bind", 90, 1)
+    return moved
+
+
+@pytest.mark.full
+def test_node_with_a_new_address(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
+    objects = create(lab, "cp-0", "before")
+    old = lab.host("cp-0").address
+    lab = reboot_with_new_address(lab, tmp_path)
+
+    done = run(lab)
+    assert_recovered(done, "lost", f"still have the old address {old}")
+    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy", says=[old])
+    assert_outcome(run(lab, "checks/"), exit=1, outcome="failed", verdict="healthy", says=["[kubernetes-old-address]"])
+    [block] = read_blocks(done.output)
+    began = time.monotonic()
+    lab.run("cp-0", "\n".join(["set -e", *block.lines]), timeout=400)
+    wait.until(lambda: run(lab, "checks/").exit == 0, "every check passes", 240, 5)
+    print(f"The printed commands took effect in {time.monotonic() - began:.0f} s.")
+    assert lab.run("cp-0", f"grep -rlwF {old} /etc/kubernetes", check=False).stdout == ""
+    assert "kube-system" in kubernetes.kubectl(lab, lab.hosts[0], "get", "namespaces").stdout
+    assert_control_plane(lab, objects)
+
+
+@pytest.mark.full
+def test_api_server_that_exits_does_not_keep_the_recovery_from_ending(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
+    backup = back_up(lab, tmp_path / "backups")
+    lab.run("cp-0", f"sed -i 's/--allow-privileged=true/--no-such-flag/' {MANIFESTS}/kube-apiserver.yaml && sync")
+    corrupt(lab, lab.hosts)
+    failed = run(lab, "--restore", str(backup))
+    print(failed.output)
+    assert_outcome(failed, exit=1, outcome="failed", verdict="restore", says=["etcd is recovered"])
+    again = run(lab)
+    print(again.output)
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy")
 
 
 @pytest.mark.full

@@ -49,6 +49,10 @@ class RecoveryProcedure(Procedure):
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         yield "", _point_of_no_return(self.run, self.run.current_diagnosis, has_site_steps=has_site_steps)
 
+    def remarks(self) -> Iterator[str]:
+        for platform in self.run.platforms:
+            yield from platform.remarks(self.run)
+
     def plan_roles(self) -> Mapping[str, Collection[str]]:
         return {"survivor": (self.survivor,)}
 

@@ -77,6 +77,10 @@ class Platform(Generic[RunT]):
         """Return what the operator has to do after the recovery."""
         return []
 
+    def remarks(self, run: RunT) -> list[str]:
+        """Return additions to the answer of a successful run."""
+        return []
+
     # Joining
 
     def after_join(self, run: RunT, host: str) -> list[Change]:

@@ -85,6 +85,8 @@ class StartComponents(ClientChange):
     """
 
     components: tuple[str, ...]
+    can_run: bool = True
+    """False if a component is known to exit at once. Its start is then left to the kubelet."""
 
     @property
     def seconds(self) -> float:
@@ -94,6 +96,8 @@ class StartComponents(ClientChange):
         return f"systemctl restart {KUBELET}, unless it starts {', '.join(self.components)} at once"
 
     def test(self) -> str:
+        if not self.can_run:
+            return "true"
         return PIDS + " && ".join(f'[ -n "$(pids_of {name})" ]' for name in self.components)
 
     def act(self) -> str:

@@ -6,6 +6,8 @@ parked manifest takes effect exactly when the record disappears.
 
 from __future__ import annotations
 
+import base64
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
@@ -15,7 +17,7 @@ from urllib.parse import urlsplit
 from requorum.common.parsing import utf8
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.shell import assign, call, shell_script
-from requorum.hosts.clients.certificates import describe_expired
+from requorum.hosts.clients.certificates import describe_expired, names_of
 from requorum.hosts.clients.kubernetes import manifest
 from requorum.hosts.clients.kubernetes.manifest import ApiManifest
 from requorum.hosts.facts.client_host import AnyFacts
@@ -75,7 +77,7 @@ _READ = (
     + assign(manifest_heading=_MANIFEST, original_heading=_ORIGINAL)
     + call("print_control_plane", *COMPONENTS)
 )
-_RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "own")
+_RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "own", "address", "signable")
 
 
 def _recorded(output: str) -> str:
@@ -115,6 +117,12 @@ class ControlPlaneHost(ClientState):
     """What the host lacks for querying its API server."""
     expired: tuple[str, ...] = ()
     """Descriptions of the expired certificates that the API server or a query needs."""
+    addresses_in_files: tuple[tuple[str, str], ...] = ()
+    """Pairs of a path and an address: the API server's in each kubeconfig, and the node's in the kubelet's flags."""
+    serving_names: frozenset[str] = frozenset()
+    """The names and addresses in the API server's certificate; none if it cannot be read."""
+    can_kubeadm_sign: bool = False
+    """That certificate has kubeadm's file name, and the CA's key is beside it."""
     is_client: bool = True
     """The inventory lists the host under `masters`, or the API server uses the host's member."""
 
@@ -195,8 +203,27 @@ def parse(output: str) -> ControlPlaneHost | None:
         copies=values("copy"),
         missing=values("missing"),
         expired=describe_expired(certificates, datetime.fromtimestamp(int("".join(values("clock"))), timezone.utc)),
+        addresses_in_files=_parse_addresses(values("address")),
+        serving_names=_read_names(dict(certificates).get(config.certificate, "")),
+        can_kubeadm_sign=config.certificate in values("signable"),
         is_client=bool(values("listed") or values("parked") or original) or _uses_member(config, member, own),
     )
+
+
+def _parse_addresses(lines: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
+    pairs = []
+    for line in lines:
+        if setting := re.fullmatch(r"(.+?):(?:server: (\S+)|node-ip.(\S+))", line):
+            path, url, address = setting.groups()
+            pairs.append((path, address or host_of(url)))
+    return tuple(pairs)
+
+
+def _read_names(encoded_certificate: str) -> frozenset[str]:
+    try:
+        return names_of(base64.b64decode(encoded_certificate))
+    except ValueError:
+        return frozenset()
 
 
 def _uses_member(config: ApiManifest, member_urls: list[str], own_names: list[str]) -> bool:

@@ -32,6 +32,7 @@ print_control_plane() {
     echo "own $(uname -n) $(hostname -I 2> /dev/null)"
     echo "member ${etcd_client_urls//,/ }"
     print_api_certificates "$manifest"
+    print_addresses_in_files
 
     # The checksum shows whether the text has reached the control node unchanged.
     echo "sum $(sha256sum < "$manifest")"
@@ -59,5 +60,12 @@ print_api_certificates() {
     # shellcheck disable=SC2013  # The pattern admits no spaces.
     for path in $(sed -nE "s/^[^#]*--(etcd-certfile|tls-cert-file)=([^ \"']*).*/\2/p" "$manifest"); do
         [ ! -r "$path" ] || echo "certificate $(base64 -w0 < "$path") $path"
+        [[ $path != */apiserver.crt || ! -e ${path%/*}/ca.key ]] || echo "signable $path"
     done
+}
+
+# Print "address PATH:SETTING" for the API server in each kubeconfig, and for the kubelet's own address.
+print_addresses_in_files() {
+    grep -HsoE '(server: https://|node-ip[= ])[][0-9a-fA-F.:]+' "${kubeconfig%/*}"/*.conf /root/.kube/config \
+        /etc/{default,sysconfig}/kubelet /var/lib/kubelet/kubeadm-flags.env | sed 's/^/address /'
 }

@@ -10,10 +10,13 @@ import shlex
 from collections.abc import Callable, Collection, Iterable
 from typing import ClassVar
 
+from requorum.audit.journal.records import StepEnded
+from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently, read_each
 from requorum.hosts.clients.base import ClientFixture
-from requorum.hosts.clients.kubernetes import operations
+from requorum.hosts.clients.kubernetes import old_address, operations
+from requorum.hosts.clients.kubernetes.changes import StartComponents
 from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
 from requorum.hosts.clients.kubernetes.verify import Verifier
 from requorum.hosts.diagnosis.endpoints import (
@@ -139,8 +142,14 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
                 remedy = f"List all endpoints in one flag in {state.path}, separated by commas."
                 problems.append(Problem("kubernetes-manifest-not-editable", name, reason, remedy))
             if self._restarts_while_serving(name):  # the next host must wait until this one is known to be back
-                problems += [one for one in self.obstacles(name) if one.code != "kubernetes-manifest-missing"]
+                harmless = ("kubernetes-manifest-missing", old_address.CODE)
+                problems += [problem for problem in self.obstacles(name) if problem.code not in harmless]
         return problems
+
+    @property
+    def has_rolling_restart(self) -> bool:
+        """An API server that may be working is restarted, so each must be ready before the next one stops."""
+        return any(map(self._restarts_while_serving, self.hosts))
 
     def _restarts_while_serving(self, name: str) -> bool:
         """Return whether a host's API server may be working, and has to be restarted for other endpoints."""
@@ -163,6 +172,12 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         is_repair = any(work.name == REPAIR for work in self._cluster.diagnosis.repairs)
         return not self.surveyed(name).missing and not (is_repair and self._left_expired(name))
 
+    def known_fault(self, name: str) -> str:
+        """Return why a host's control plane cannot work whatever etcd does; empty if no such reason is known."""
+        if address := old_address.find_old_address(self._run.all_reached[name]):
+            return f"Its files still have the old address {address.old}."
+        return "Its own certificates are not valid now." if self._left_expired(name) else ""
+
     def obstacles(self, name: str) -> list[Problem]:
         """Return why a host's control plane may not come back or cannot be verified. That does not block a forced start."""
         state = self.surveyed(name)
@@ -181,6 +196,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             )
             for what in state.missing
         ]
+        problems += old_address.check_address(self._run.all_reached[name])
         return problems + [
             Problem(
                 "kubernetes-manifest-missing",
@@ -195,7 +211,9 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     def notes(self, name: str) -> list[str]:
         """Return what the operator should know about a host, although it does not block the recovery."""
         state, known = self.surveyed(name), self.addresses
-        notes = [f"{problem.summary}\n{problem.remedy}" for problem in (*self.obstacles(name), *self.unserved(name))]
+        # The commands for an old address would disturb the recovery, so they are printed only at its end.
+        obstacles = [problem for problem in self.obstacles(name) if problem.code != old_address.CODE]
+        notes = [f"{problem.summary}\n{problem.remedy}" for problem in (*obstacles, *self.unserved(name))]
         if not self.follows_members(name) and not self.is_stacked(name):
             notes.append(
                 f"The API server uses {state.config.urls[0]}, which is no host of the inventory. Requorum takes it for a "
@@ -247,7 +265,11 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def follow_members(self, client: ClientHost) -> list[Change]:
         """Return the changes that restart an API server with the current members, if it lists others."""
-        return self.set_all_endpoints(client) if self.follows_members(client.name) else []
+        changes = self.set_all_endpoints(client) if self.follows_members(client.name) else []
+        if self.has_rolling_restart:
+            return changes
+        # An API server that does not start must not keep the recovery from ending. A later step reports it.
+        return [change for change in changes if not isinstance(change, StartComponents)]
 
     def release_leases(self, names: Iterable[str]) -> list[Change]:
         """Return the changes that release the leases of the processes that were stopped on these hosts."""
@@ -264,6 +286,19 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         return self._on_each(names, operations.roll_back)
 
     # Verifying
+
+    @property
+    def advice_after_failure(self) -> str:
+        """What to add when the verification fails. The run then goes on, so a rerun does not repeat it."""
+        check = invocation.plain("checks")
+        return (
+            f"etcd is recovered, and accepts writes. Once you have corrected the control plane, verify it:\n  {check}"
+        )
+
+    def has_failed(self, step: Callable[..., None]) -> bool:
+        """Return whether a step has failed in this run."""
+        ends = (entry.record for entry in self._run.journal.entries() if isinstance(entry.record, StepEnded))
+        return any(end.outcome == "failed" and end.step.partition("[")[0] == step.__name__ for end in ends)
 
     def still_parked(self, names: Iterable[str]) -> list[str]:
         """Return those of these hosts on which a manifest is parked now."""
@@ -290,7 +325,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         return next((one.config.urls for one in states if one.original and one.original.urls != one.config.urls), ())
 
     def verifier(self, names: Iterable[str]) -> Verifier:
-        """Return the checks of the API servers on those of these hosts that can be queried."""
-        usable = {name: self.surveyed(name) for name in names if self._can_be_queried(name)}
+        """Return the checks of the API servers on those of these hosts that can be queried, and can work."""
+        expected = [name for name in names if not self.known_fault(name)]
+        usable = {name: self.surveyed(name) for name in expected if self._can_be_queried(name)}
         run, member = self._run, self._cluster.diagnosis.survivor
         return Verifier(run, usable, member, lambda: page_bounds(run.remotes[member], run.reached[member]))

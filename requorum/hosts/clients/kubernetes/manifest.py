@@ -62,6 +62,17 @@ class ApiManifest:
         return "127.0.0.1" if bound in ("", "0.0.0.0", "::") else bound
 
     @property
+    def own_addresses(self) -> set[str]:
+        """The addresses that the API server takes for its host's, and those at which the kubelet probes it."""
+        probed = re.findall(r"^ *host: *[\"']?([^\s\"']+)", self.text, re.MULTILINE)
+        return {flag_value(self.text, "--advertise-address"), self.address, *probed}
+
+    @property
+    def certificate(self) -> str:
+        """The path of the certificate with which the API server serves; empty if it is not set."""
+        return flag_value(self.text, "--tls-cert-file")
+
+    @property
     def overrides(self) -> tuple[str, ...]:
         """The entries of `--etcd-servers-overrides`, each as GROUP/RESOURCE#URLS. They are never edited."""
         return tuple(one for found in _occurrences(self.text, f"{SERVERS}-overrides") for one in found[1].split(","))

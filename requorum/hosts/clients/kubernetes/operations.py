@@ -14,6 +14,7 @@ from requorum.hosts.clients.kubernetes.changes import (
 )
 from requorum.hosts.clients.kubernetes.facts import API, CONTROLLERS, control_plane_of, parked_path
 from requorum.hosts.clients.kubernetes.manifest import ManifestError
+from requorum.hosts.clients.kubernetes.old_address import find_old_address
 from requorum.hosts.diagnosis.endpoints import HostAddresses, follows_members
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.run.change import Change
@@ -67,7 +68,9 @@ def start(facts: AnyFacts, edits: list[Change]) -> list[Change]:
     changes: list[Change] = [StopComponents(facts.name, outlived)] if outlived else []
     changes += [*edits, RestoreManifests(facts.name, parked)] if parked else []
     if parked or set(state.components) - set(state.running):
-        changes.append(StartComponents(facts.name, state.components))
+        address = find_old_address(facts)
+        can_bind = address is None or address.old != state.config.address
+        changes.append(StartComponents(facts.name, state.components, can_run=can_bind))
     return changes
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
+from requorum.common import invocation
 from requorum.common.wording import Lasting
 from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
 from requorum.hosts.facts.clients import ClientState
@@ -89,7 +90,27 @@ class KubernetesPlatform(Platform[Run]):
                 f"{', '.join(names)}: If --etcd-servers differs from the members, it will be edited. "
                 "Running API servers restart one at a time."
             )
+        for name in plane.serving_at_end:
+            if fault := plane.known_fault(name):
+                lines.append(
+                    f"{name}: The control plane will not work yet. {fault} The run will end with commands that correct this."
+                )
         return [("API", line) for line in lines]
+
+    def remarks(self, run: Run) -> list[str]:
+        """Return where Kubernetes is known not to work, because a result that is only about etcd would mislead."""
+        plane = _control_plane_of(run)
+        if plane is None or run.mode != "recovery":
+            return []
+        remarks = []
+        for name in plane.serving_at_end:
+            if fault := plane.known_fault(name):
+                remarks.append(f"The Kubernetes control plane on {name} does not work yet. {fault}")
+            elif not run.acts and API not in plane.surveyed(name).running:
+                remarks.append(f"The Kubernetes API server on {name} is not running, although etcd serves.")
+        if remarks and not run.acts:
+            remarks.append(f"{invocation.name('checks')} says what to do.")
+        return remarks
 
     def after_join(self, run: Run, host: str) -> list[Change]:
         """Return the changes that put a stacked control plane's manifests back, without waiting for its processes."""

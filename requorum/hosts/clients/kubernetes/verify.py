@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from requorum.common import progress
 from requorum.common.problems import Problem
+from requorum.common.shell import call
 from requorum.common.threads import read_each
 from requorum.hosts.clients.kubernetes import api, objects
 from requorum.hosts.clients.kubernetes.api import Lease
@@ -17,19 +18,23 @@ from requorum.hosts.clients.kubernetes.facts import (
     API,
     COMPONENTS,
     CONTROLLERS,
+    PIDS,
     ControlPlaneHost,
     log_command,
     restart_command,
 )
 from requorum.hosts.clients.kubernetes.objects import RESOURCES, Listing, Resource
 from requorum.hosts.recovery.run import Run
+from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.remote import harmless
 
 Parsed = TypeVar("Parsed")
 
-_INSPECT = f"Read the API server's log on that host, correct the fault, and rerun:\n  {log_command(API)}"
-_RESTART = "Restart the control plane on that host, then rerun:\n  " + "\n  ".join(map(restart_command, COMPONENTS))
+_INSPECT = f"Read the API server's log on that host, and correct the fault:\n  {log_command(API)}"
+_RESTART = "Restart the control plane on that host:\n  " + "\n  ".join(map(restart_command, COMPONENTS))
 _LIST_SECONDS = 600
+_EXITING_SECONDS = 50
+"""The kubelet starts a pod again after 10, 20 and 40 seconds."""
 
 
 class _QueryError(Exception):
@@ -51,6 +56,9 @@ class Verifier:
         self._run, self._hosts, self._member = run, hosts, member
         self._passed: set[tuple[str, str]] = set()
         self._first_leases: dict[str, Lease] = {}
+        self._pids: dict[str, str] = {}
+        self._last_running: dict[str, float] = {}
+        """When each API server last had the same process as at the poll before."""
 
     @property
     def hosts(self) -> list[str]:
@@ -63,6 +71,20 @@ class Verifier:
         command = api.ready_command(5 if self._run.mode == "recovery" else 0)
         failure = Problem("kubernetes-not-ready", "", "The API server is not ready:", _INSPECT)
         return self._check_script(command, failure)
+
+    def check_starting(self) -> list[Problem]:
+        """As `check_ready`, but raise ProblemsFoundError if the API servers keep exiting, because no wait will help."""
+        problems = self.check_ready()
+        now = time.monotonic()
+        for problem in problems:
+            pids = self._run.remotes[problem.host].run(harmless(PIDS + call("pids_of", API)), seconds=30).stdout
+            if problem.host not in self._pids or (pids.strip() and pids == self._pids[problem.host]):
+                self._last_running[problem.host] = now
+            self._pids[problem.host] = pids
+        if problems and all(now - self._last_running[problem.host] > _EXITING_SECONDS for problem in problems):
+            summary = "The API server does not stay running."
+            raise ProblemsFoundError(replace(problem, summary=summary) for problem in problems)
+        return problems
 
     def check_writes(self) -> list[Problem]:
         """Create a ConfigMap through each API server, find it in that server's watch cache, and delete it.
@@ -189,5 +211,5 @@ def _no_leader(component: str, lease: Lease) -> Problem:
     holder = lease.holder.rpartition("_")[0] or lease.holder
     state = f"Its lease belongs to {holder}, which last renewed it at {lease.renewed}."
     summary = f"{component} has no leader. {state if holder else 'Its lease is free, or cannot be read.'}"
-    remedy = f"Read its log on the control plane hosts, correct the fault, and rerun:\n  {log_command(component)}"
+    remedy = f"Read its log on the control plane hosts, and correct the fault:\n  {log_command(component)}"
     return Problem("kubernetes-no-leader", "", summary, remedy)

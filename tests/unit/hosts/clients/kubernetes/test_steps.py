@@ -16,7 +16,6 @@ from requorum.hosts.facts.client_host import ClientHostFacts, with_clients
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.survey.coverage import unreadable_hosts
-from requorum.run.diagnosis import RepairWork
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     client,
@@ -160,12 +159,22 @@ def test_what_blocks_a_recovery_and_what_does_not(tmp_path: Path) -> None:
     assert plane.verifier([M0]).hosts == plane.release_leases([M0]) == []
 
 
-def test_a_repair_of_certificates_does_not_wait_for_an_api_server_whose_own_have_expired(tmp_path: Path) -> None:
+def test_no_run_waits_for_an_api_server_whose_own_certificates_have_expired(tmp_path: Path) -> None:
     plane = Plan(tmp_path, LOST.values(), masters(state(*ALL, expired=("admin.conf expired",)))).plane
-    assert plane.verifier([M0]).hosts == [M0]
-    plane._run.diagnosis = replace(plane._run.current_diagnosis, repairs=(RepairWork("certificates", names(0)),))
     assert plane.verifier([M0]).hosts == []
     assert [p.code for p in plane.obstacles(M0)] == ["kubernetes-certificate-expired"]
+
+
+def test_step_for_the_endpoints_waits_only_while_a_working_api_server_is_restarted(tmp_path: Path) -> None:
+    assert Plan(tmp_path, THREE.values(), masters(state(client(0), client(1)))).plane.has_rolling_restart
+    assert not Plan(tmp_path, THREE.values(), masters(state(*ALL, running=()))).plane.has_rolling_restart
+
+
+@pytest.mark.parametrize(("running", "remarks"), [(COMPONENTS, 0), ((), 1)])
+def test_healthy_etcd_does_not_hide_an_api_server_that_is_down(tmp_path: Path, running, remarks: int) -> None:
+    run = Plan(tmp_path, (stacked(healthy(0), running=running), healthy(1), healthy(2))).run
+    run.mode = "recovery"
+    assert sum(name(0) in line for line in PLATFORM.remarks(run)) == remarks
 
 
 def test_running_api_server_is_restarted_only_if_it_can_be_verified(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -13,6 +14,7 @@ import pytest
 from requorum.hosts.clients.kubernetes import manifest, objects, verify
 from requorum.hosts.clients.kubernetes.facts import ControlPlaneHost
 from requorum.hosts.clients.kubernetes.verify import Verifier
+from requorum.plugin.steps.assertions import ProblemsFoundError
 from tests.unit.hosts.clients.kubernetes.hosts import LOOPBACK, FakeHost, manifest_text
 from tests.unit.local_shell import stand_in
 
@@ -129,6 +131,19 @@ def test_not_ready_shows_the_failed_check(node: FakeHost) -> None:
     (problem,) = verifier(node, "checks").check_ready()
     assert problem.summary == "The API server is not ready: [-]etcd failed"
     assert problem.code == "kubernetes-not-ready"
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_wait_ends_early_only_for_an_api_server_that_keeps_exiting(node: FakeHost, monkeypatch, is_running) -> None:
+    fake_curl(node, "echo 'Connection refused'; exit 7")
+    if is_running:
+        node.start("kube-apiserver")
+    checks = verifier(node, "checks")
+    times = iter([0, 30, 60])
+    monkeypatch.setattr(verify, "time", SimpleNamespace(monotonic=lambda: next(times)))
+    assert len(checks.check_starting()) == len(checks.check_starting()) == 1
+    with nullcontext() if is_running else pytest.raises(ProblemsFoundError):
+        checks.check_starting()
 
 
 def test_refused_write_shows_the_reason(node: FakeHost) -> None:
