@@ -133,3 +133,17 @@ def test_a_stop_fails_if_the_launcher_has_removed_the_fence(run, tmp_path):
     result = run("{etcd}", f"rm {tmp_path}/data/proxy; kill $(pidof etcd)", '[ ! "$stopped" ] && [ -f data/proxy ]')
     assert result.exit == 0, result.stderr
     assert "has removed the fence" in result.stderr
+
+
+def test_an_unknown_program_that_serves_the_data_is_left_running(etcds, tmp_path):
+    (tmp_path / "vectors").symlink_to(max(etcds, key=lambda etcd: etcd.version).folder / "etcd")
+    data = tmp_path / "data"
+    start = StartLauncher("host", f"{tmp_path}/vectors --data-dir {data}", "touch /run/stopped", 3, serves=False)
+    (tmp_path / "start").write_text(start.script())
+    (tmp_path / "all").write_text("""ip link set lo up
+for directory in /run /var/log /var/lib; do mount -t tmpfs none $directory || exit; done
+! bash start && [ ! -e /run/stopped ] && [ ! -e /run/requorum-barrier ]""")
+    variables = {"etcd_launcher": "commands", "etcd_data_dir": str(data), "etcd_fence": f"{data}/proxy"}
+    variables["etcd_wal_dir"] = f"{data}/member/wal"
+    result = LocalShell(alone=True, variables=variables).run(f"cd {tmp_path} && unshare --net bash all; exit")
+    assert result.exit == 0, result.stderr

@@ -243,6 +243,12 @@ def _discover_launcher(
     found = _with_wanted_units(name, remote, found, clues)
     recognized = _with_files(name, remote, found, lambda known: launchers.recognize(name, known, clues))
     alike = _find_alike(name, remote, found, observed)
+    is_guess = False
+    if alike is None and not observed and (recognized is None or recognized.uses_engine):
+        containers = all_containers(found.files)
+        alike = _with_files(name, remote, found, lambda known: member_container.find_by_data(known, containers))
+        # Unless a launcher starts it, it counts only if it shows a member's settings, as in its log.
+        is_guess = recognized is None
     if alike and (recognized is None or recognized.may_start(alike)):
         found = _with_wanted_units(name, remote, member_container.with_members(found, [alike]), clues)
         _refuse(foreign.find_owner(name, found, files.answers.get("traces", "")))
@@ -267,6 +273,8 @@ def _discover_launcher(
         error.companions = programs
         must_observe = clues.given.start_command or clues.given.settings or clues.opaque_unit or recorded or container
         is_unknown = error.problem.code == "settings-unknown"
+        if is_unknown and is_guess:
+            return None
         if is_unknown and not must_observe and has_member_in_usual_file(found, launcher.unit):
             return (
                 None  # That file is enough for checks and backups. The diagnosis reports what is wrong with the unit.

@@ -78,11 +78,15 @@ class Recognized:
     def creates_container(self) -> bool:
         return bool(_CREATES.search(self.text))
 
+    @property
+    def uses_engine(self) -> bool:
+        return bool(_ENGINE.search(self.text))
+
     def may_start(self, container: Container) -> bool:
         """Return whether its commands can be meant for this existing container."""
         if self.container or is_member_command("", [self.text]):
             return False
-        if _ENGINE.search(self.text):
+        if self.uses_engine:
             return _mentions(self.text, container.name) or bool(container.project and "compose" in self.text)
         return self.launcher.kind == "commands"
 

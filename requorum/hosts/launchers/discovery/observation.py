@@ -17,8 +17,10 @@ from requorum.etcd.config.model import FORCE_FLAG, URL_SETTINGS, ConfigError, Et
 from requorum.etcd.config.observation import DIRECTORY, OF_THE_PROCESS, PROGRAM, USER, Observation, combine
 from requorum.etcd.config.values import PEER_URLS, TLS_FILES, default_data_dir, default_wal_dir, split_urls
 from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.discovery import embedded
 from requorum.hosts.launchers.discovery.observation_sources import LAST_START, Definition, Logged, Sources
 from requorum.hosts.launchers.facts import observation_peers as others
 from requorum.hosts.launchers.facts.discovery import Discovered
@@ -117,7 +119,23 @@ def observe(
     if not (pid or container or sources.launcher.log_files):
         text = "\n".join((launcher.start, *(sources.read.texts[path] for path in definition.files)))
         sources.launcher = replace(sources.launcher, log_files=find_redirections(text))
-    return _build_source(name, sources, known, definition)
+    source = _build_source(name, sources, known, definition)
+    if pid or (container and definition.is_direct):
+        return source
+    return _with_embedding(name, sources, source)
+
+
+def _with_embedding(host: str, sources: Sources, source: ObservedSource) -> ObservedSource:
+    """Note whether etcd is embedded in another program. Raises DiscoveryError if that leaves Requorum nothing to do."""
+    conf = source.parse({})
+    program = source.launch.executable
+    problem = embedded.check_embedded(host, sources, program, conf)
+    if problem is None:
+        return source
+    # A program that is seen to run can be backed up, and a recovery that has fenced it must be able to roll back.
+    if embedded.is_seen_running(sources.found, program) or sources.inspect("exists", f"{conf.data_dir}/{FENCE_NAME}"):
+        return replace(source, embedded=problem)
+    raise DiscoveryError(problem)
 
 
 def _describe_container(container: Container | None, record: ObservedSource | None) -> Launch:

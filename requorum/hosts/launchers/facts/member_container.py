@@ -16,6 +16,7 @@ from requorum.hosts.launchers.facts.compose_settings import member_services
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
 from requorum.hosts.launchers.facts.observed import RECORD, parse_record
+from requorum.hosts.launchers.facts.offline import find_data_dir
 
 _STOP = re.compile(r"\b(?:docker|podman) +(?:container +)?(?:stop|kill|rm) ([^;&|\n]+)")
 
@@ -59,6 +60,23 @@ def find_alike(found: Discovered, containers: Sequence[Container], peers: Sequen
     if len(alike) != 1 or _has_member_beside(found, alike[0]):
         return None
     return alike[0]
+
+
+def find_by_data(found: Discovered, containers: Sequence[Container]) -> Container | None:
+    """Return the only container with a mounted data directory, if nothing else shows a member. Raises UnreadFileError.
+
+    It may embed etcd, but it may also only back it up. The caller needs more evidence.
+    """
+    if found.processes or found.data or foreign.likely_members(found):
+        return None
+    possible = []
+    for container in containers:
+        created = container.created
+        if "ETCD_DATA_DIR" in created.environment and find_data_dir(created) and not foreign.is_client(container):
+            possible.append(container)
+    if len(possible) != 1 or _has_member_beside(found, possible[0]):
+        return None
+    return possible[0]
 
 
 def _has_same_image(container: Container, peer: Launch) -> bool:

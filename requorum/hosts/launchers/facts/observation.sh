@@ -109,6 +109,53 @@ show_through_engine() {
     answer "inner $container $path" "$text"
 }
 
+# Succeed if the input has the text that etcd's own program prints for `--version`. A program that
+# embeds etcd lacks it. Running an unknown program to ask could start its service.
+is_etcd_program() {
+    grep -qaF 'etcd Version: '
+}
+
+# Say if a program is not etcd. Nothing is said about a script, which may run etcd.
+show_program() {
+    local path=$1 magic=''
+    read -rn 4 magic < "$path"
+    if [[ $magic == $'\177ELF' ]] && ! is_etcd_program < "$path"; then
+        answer "kind $path" other
+    fi
+}
+
+# Say if a container, which need not be running, has etcd at none of these paths.
+show_etcd_in_container() {
+    local engine=$1 container=$2 path error copy=(cp)
+    shift 2
+    if [ "$engine" = docker ]; then
+        # Podman always follows links.
+        copy+=(-L)
+    fi
+    for path; do
+        error=$(
+            exec 3>&1
+            timeout 20 "$engine" "${copy[@]}" "$container:$path" - 2>&3 | is_etcd_at "$path" && exit 0
+            # A file that was not read to its end may still be etcd.
+            ((PIPESTATUS[0] != 124)) || exit 0
+            exit 1
+        ) && return 0
+        # Only the engine's word that a file is missing shows that it is.
+        [[ -z $error || ${error,,} =~ 'could not '(find|be\ found)|'no such '(file|container:path) ]] || return 0
+    done
+    answer "etcd-in $container" absent
+}
+
+is_etcd_at() {
+    local path=$1
+    if [[ $path == */etcd ]]; then
+        # It may be a script. A directory of that name does not count.
+        [[ $(tar -tv | head -c 1) == - ]]
+    else
+        is_etcd_program
+    fi
+}
+
 # Print the owner of a path, or else that of the nearest directory above it.
 show_path() {
     local path=$1 nearest=$1

@@ -10,6 +10,7 @@ from typing import Any, Literal
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.parsing.secrets import HARMLESS_SETTINGS
 from requorum.common.parsing.urls import without_credentials
+from requorum.common.problems import Problem
 from requorum.etcd.config.model import ConfigError, ConfigSource, EtcdConfig, Launch, Port, Setting, defaults_of
 
 RECORD = "/var/lib/requorum/observed.json"
@@ -67,6 +68,8 @@ class ObservedSource(ConfigSource):
     is_whole: bool = True
     """Whether every setting is known. Otherwise, only those in `settings` and `unset` are."""
     unset: tuple[str, ...] = ()
+    embedded: Problem | None = field(default=None, compare=False, kw_only=True)
+    """The refusal to stop or start the member, if it is embedded in another program."""
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -114,8 +117,8 @@ class ObservedSource(ConfigSource):
             if name in HARMLESS_SETTINGS or name.endswith(("-file", "-allowed-cn", "-allowed-hostname")):
                 settings[name] = replace(setting, value=without_credentials(setting.value))
         launch = replace(self.launch, flags=self.launch.flags.intersection(settings))
-        fields = asdict(replace(self, launcher=launcher, launch=launch, settings=settings))
-        del fields["origins"]
+        fields = asdict(replace(self, launcher=launcher, launch=launch, settings=settings, embedded=None))
+        del fields["origins"], fields["embedded"]
         return json.dumps({"version": _RECORD_VERSION, **fields}, default=sorted, indent=2, sort_keys=True) + "\n"
 
 

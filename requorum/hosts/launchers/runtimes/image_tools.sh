@@ -38,6 +38,7 @@ copy_from_root() {
 
 # Copy from a new container. It is never started, because etcd's official images have no shell and
 # no cp. This function runs alone in another bash, with the variables that tool.sh exports.
+# It exits with 3 if the image is there, but lacks a program.
 copy_through_engine() {
     # These are not local, because the trap needs them.
     tools_engine=$1
@@ -59,12 +60,12 @@ copy_through_engine() {
             "$tools_engine" "${copy[@]}" "$tools_container:/$folder/$name" \
                 "$extracted_tools/$name.part" > /dev/null 2>&1 && continue 2
         done
-        [ "$name" = etcdutl ] || exit 1
+        [ "$name" = etcdutl ] || exit 3
     done
     exit 0
 }
 
-# If this fails because Docker is stopped, it sets `dormant_advice`.
+# If this fails, `image_advice` may say why.
 copy_from_image() {
     local image=$1 engine=$2
     # A node of kubeadm usually has the image in containerd or CRI-O, and may have no Docker.
@@ -78,7 +79,7 @@ copy_from_image() {
     fi
     # Any `docker` command would start Docker, and with it every unit that it wants.
     if [ "$engine" = docker ] && is_dormant; then
-        printf -v dormant_advice '\n%s\n  %s' \
+        printf -v image_advice '\n%s\n  %s' \
             "Docker is stopped. Start it without starting the unit of etcd, then rerun:" \
             "$start_docker_alone"
         return 1
@@ -86,6 +87,12 @@ copy_from_image() {
     # A hanging Docker daemon must leave time for the fallbacks.
     timeout -k 5 240 bash -c "$(declare -f copy_through_engine); copy_through_engine \"\$@\"" \
         - "$engine" "$(image_in_use "$image")"
+    case $? in
+        0) return 0 ;;
+        3) image_advice=$'\n'"The image is there, but has them in none of the usual directories." ;;
+        *) image_advice=$'\n'"Make sure that $engine responds, and has the image or can pull it." ;;
+    esac
+    return 1
 }
 
 # Wait for a crash-looping pod to run for a moment. Under CRI-O, Docker does not have its image.
@@ -134,7 +141,7 @@ try_extracted_tools() {
 
 extract_tools() {
     local image=$1 engine=$2
-    local place output dormant_advice=''
+    local place output image_advice=''
     find_runtime
     remove_tools_directory "$extracted_tools" || return 1
     if ! place=$(choose_tools_directory "$extracted_tools"); then
@@ -145,7 +152,7 @@ extract_tools() {
     create_tools_directory "$extracted_tools" "$place" || return 1
     if ! { copy_from_running || copy_from_image "$image" "$engine" || copy_from_crashing; }; then
         use_host_binaries "etcd and etcdctl are not in a running container," \
-            "the image $image, or the host.$dormant_advice"
+            "the image $image, or the host.$image_advice"
         return
     fi
     finish_copied_tools || return 1

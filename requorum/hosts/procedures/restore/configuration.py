@@ -17,10 +17,9 @@ from requorum.common.request import identity_arguments
 from requorum.hosts.changes.backup import OTHER_FILES
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.hosts.operations.backup import CONFIGURATION
-from requorum.inventory.model import EtcdHost, Inventory
+from requorum.inventory.model import Inventory
 from requorum.offline.backups.format import Backup, config_archive
-from requorum.remote.endpoint import resolve
-from requorum.remote.sudo import uses_sudo
+from requorum.remote.manual import as_root
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}
 """In the manifest directory, the manifest of a host without data would bootstrap an empty cluster."""
@@ -67,21 +66,5 @@ def advise_unpacking(backup: Backup, inventory: Inventory, hosts: Iterable[str])
     ]
     for name in saved:
         extract = invocation.subcommand(shlex.join(["extract", str(backup.location), "--config", name, *keys]))
-        text.append(f"  {extract} | {_as_root(inventory.host(name), _UNPACK)}")
+        text.append(f"  {extract} | {as_root(inventory.host(name), _UNPACK)}")
     return "\n".join([*text, "Then repeat this command."])
-
-
-def _as_root(host: EtcdHost, script: str) -> str:
-    if host.is_local:
-        return shlex.join([*["sudo"] * uses_sudo(host), "sh", "-c", script])
-    ssh = host.ssh
-    known_hosts = ssh.known_hosts and f'UserKnownHostsFile="{ssh.known_hosts}"'
-    options = {
-        "-l": resolve(host).user,
-        "-p": ssh.port,
-        "-i": ssh.identity_file,
-        "-J": ssh.jump_host,
-        "-o": known_hosts,
-    }
-    words = [word for flag, value in options.items() if value for word in (flag, str(value))]
-    return shlex.join(["ssh", *words, host.address, f'sudo sh -c "{script}"' if ssh.sudo else script])

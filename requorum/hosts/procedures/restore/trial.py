@@ -298,7 +298,9 @@ def sandbox_programs(
         if result.exit != 0:
             error = recorded_errors(result.stderr).strip()[-500:]
             summary = f"The snapshot cannot be tested, because the image's etcd is not available: {error}"
-            remedy = f"Make sure that the container runtime can pull the image {facts.image}, then rerun."
+            remedy = (
+                "Correct that, or put etcd, etcdctl and etcdutl of the member's version in the host's PATH. Then rerun."
+            )
             raise SnapshotError(Problem("etcd-missing", facts.name, summary, remedy))
         yield replace(facts, machine=machine.parse_versions(result.stdout, facts.machine)), relocate
     finally:

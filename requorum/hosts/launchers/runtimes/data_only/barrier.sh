@@ -292,8 +292,10 @@ give_up_start() {
     local stop_command=$1
     owns_barrier || return 0
     # A launcher that is still waiting would reach the cluster once the barrier is lowered.
-    run_stop_command "$stop_command"
-    await_clients
+    if ! is_data_served; then
+        run_stop_command "$stop_command"
+        await_clients
+    fi
     lower_barrier
 }
 

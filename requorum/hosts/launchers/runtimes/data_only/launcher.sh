@@ -65,6 +65,17 @@ runs_on_own_data() {
     return 1
 }
 
+# Succeed if any program has the member's database open and listens, whatever its name is.
+is_data_served() {
+    local process
+    for process in /proc/[0-9]*; do
+        if has_open "$process" "$etcd_data_dir/member/snap/db"; then
+            (($(count_listeners "$process") == 0)) || return 0
+        fi
+    done
+    return 1
+}
+
 # The absence of a process is not enough, because a launcher may be between two starts.
 is_stopped() {
     [ -e "$stopped_note" ] && ! etcd_lives

@@ -49,6 +49,8 @@ class DataOnly(Runtime):
         launcher = _launcher(facts)
         if launcher.is_lost_on_stop:
             raise MissingFactError(facts.name, "a container that outlasts a stop", "one that has --rm")
+        if _source(facts).embedded and not facts.unit.fenced:
+            raise MissingFactError(facts.name, "an etcd that exits at the fence", "one inside another program")
         changes: list[ScriptChange] = []
         if not facts.machine.data_exists:
             changes.append(CreateDataDir(facts.name, facts.conf.data_dir, self.owner(facts) or "root"))
@@ -113,6 +115,8 @@ class DataOnly(Runtime):
         return [*_check_version(facts), *self.restart_obstacles(facts)]
 
     def restart_obstacles(self, facts: HostFacts) -> list[Problem]:
+        if problem := _source(facts).embedded:
+            return [problem]
         return [*_check_outlasts_stop(facts), *_check_supervisor_running(facts)]
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:

@@ -68,6 +68,12 @@ runs_on_other_data() {
 # Say why no etcd runs on the member's data, and stop a launcher that could still do harm.
 explain_start() {
     runs_on_own_data && return 0
+    if is_data_served; then
+        echo "A program that is not known as etcd has opened $etcd_data_dir, and was left running."
+        echo "If it is etcd under another name, give its path as the setting program, and rerun."
+        lower_barrier
+        return 0
+    fi
     echo "No etcd is running on $etcd_data_dir after this start command: $launcher_start"
     if runs_on_other_data; then
         # It could serve an empty cluster.

@@ -87,3 +87,11 @@ def test_tools_are_copied_from_a_crash_looping_cri_o_container(host: Rooted, doc
     script = extract_script().replace("extract_tools IMAGE", beside, 1)
     result = host.run(script, seconds=20)
     assert (result.exit, host.there(f"{TOOLS}/etcd", f"{TOOLS}/etcdctl")) == (0, [True, True]), result.stderr
+
+
+@pytest.mark.parametrize(("failing", "is_pull_advised"), [("create", True), ("cp", False)])
+def test_pull_is_blamed_only_if_the_image_is_missing(host: Rooted, failing: str, is_pull_advised: bool) -> None:
+    stand_in(host.root / "bin", "docker", f'[ "$1" != {failing} ]')
+    script = extract_script().replace("type -P etcd ", "false ")
+    result = host.run(script, seconds=20)
+    assert (result.exit, "pull" in result.stderr) == (1, is_pull_advised)
