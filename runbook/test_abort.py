@@ -88,7 +88,7 @@ def test_restore_wal(host: Host) -> None:
 
 @step(94, "Restore the configuration", on=Role.MARKED, when=ABORT)
 def test_restore_configuration(host: Host) -> None:
-    """Undo steps 32, 33, 35, 39 and 61, and the manifest edits of steps 23, 30 and 40, before etcd starts.
+    """Undo steps 32, 33, 35, 39, 47.6 and 61, and the manifest edits of steps 23, 30 and 40, before etcd starts.
 
     Hosts go one at a time because clients of etcd may be restarted here. The manifest of a running pod waits for step 96,
     so that the members do not all restart at once. Without quorum the pod is stopped for the edit instead.
@@ -138,8 +138,9 @@ def test_move_data_back(host: Host) -> None:
         executor.apply(operations.restore.roll_back(facts) if facts.restore else operations.etcd.restore_data(facts))
     with postcondition("the data directory contains its original data, or data that was restored since"):
         facts = host.etcd.read_facts("machine")
-        assert facts.has_data == host.baseline.should_have_data
-        assert not facts.moved_aside
+        state = "has" if facts.has_data else "has no"
+        assert facts.has_data == host.baseline.should_have_data, f"{facts.conf.data_dir} {state} member data."
+        assert not facts.moved_aside, "The original data is still moved aside."
 
 
 @step(98, "Restore the original fence state", on=marked_others, when=ABORT, parallel=True)

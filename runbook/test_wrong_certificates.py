@@ -34,8 +34,9 @@ from requorum.api import (
 
 @role
 def faulty_certificates(roles: Roles) -> list[str]:
-    """Select the hosts whose certificates are expired or wrong."""
-    return hosts_with_faults(roles.diagnosis, roles.reached)
+    """Select the members whose certificates are expired or wrong. Those of other hosts wait for step 47.6."""
+    late = CertificateRepair.issued_late(roles)
+    return [name for name in hosts_with_faults(roles.diagnosis, roles.reached) if name not in late]
 
 
 @role

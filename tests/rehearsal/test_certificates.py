@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -32,7 +31,7 @@ Labs = Callable[..., Lab]
 NEW, OTHER = "etcd-2", "etcd-1"
 CA_HOST = "etcd-0"
 KINDS = ("server", "peer")
-STEP = f"test_issue_certificates[{NEW}.example.com]"
+STEP = f"test_issue_joiner_certificates[{NEW}.example.com]"
 ISSUING_NOTE = f"New certificates (server, peer) will be signed on {CA_HOST}.example.com for CN={NEW}.example.com"
 WORK_DIRECTORY = "/var/lib/requorum/certificates"
 
@@ -78,7 +77,7 @@ def assert_as_installed(lab: Lab, host: Host, *extra_names: str) -> None:
         assert names.get_values_for_type(x509.DNSName) == [host.name, *extra_names]
         usages = issued.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
         assert set(usages) == {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH}
-        assert issued.not_valid_after_utc - issued.not_valid_before_utc == timedelta(days=1825)
+        assert (issued.not_valid_after_utc - issued.not_valid_before_utc).days == 1825
         serial = f"{issued.serial_number:02X}"
         assert serial in known
         saved = certificate(lab, lab.hosts[0], f"/etc/etcd/ca/certs/{serial}.pem")
@@ -175,7 +174,7 @@ def test_killed_after_each_change_and_resumed(lab3: Lab, change: int) -> None:
     first = sabotaged(lab3, {"point": f"{STEP} change {change}", "how": "after"})
     assert first.returncode == -9, first.stdout
     known = serials(lab3)
-    assert_recovered(lab3, run(lab3), writes, verdict="lost")
+    assert_recovered(lab3, run(lab3), writes, verdict="unfinished")
     signed = min(2, max(0, change - 2))
     assert len(serials(lab3)) == len(known) + 2 - signed, "certificates signed before the kill must be reused"
 
@@ -183,16 +182,15 @@ def test_killed_after_each_change_and_resumed(lab3: Lab, change: int) -> None:
 @full
 @pytest.mark.parametrize("point", ["installation", "cleanup"])
 def test_interrupted_installation_or_cleanup_resumes(lab3: Lab, point: str) -> None:
-    """The host loses power before the last file is installed, or the run is killed before it removes the requests."""
+    """The installation fails at its last file, which leaves the host out, or the run is killed before it removes the requests."""
     writes = replace_host(lab3)
     if point == "installation":
         # Each file is installed through mktemp. This wrapper kills the change's shell at the last file.
         shim = '#!/bin/bash\ncase $1 in /etc/etcd/ca.crt.*) kill -9 $PPID;; esac\nexec /usr/bin/mktemp "$@"\n'
         lab3.run(NEW, "cat > /usr/local/bin/mktemp && chmod 755 /usr/local/bin/mktemp", stdin=shim)
         done = run(lab3)
-        assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[f"FAILED   39  {NEW}.example.com"])
-        placed = lab3.run(NEW, "cd /etc/etcd && echo *.crt *.key").stdout.split()
-        assert placed == ["peer.crt", "server.crt", "peer.key", "server.key"]
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members", f"Left out {NEW}"])
+        assert lab3.run(NEW, "ls /etc/etcd").stdout.split() == ["etcd.conf"]
         lab3.run(NEW, "rm /usr/local/bin/mktemp")
         lab3.power_off(NEW)
         lab3.boot(NEW)
@@ -203,22 +201,19 @@ def test_interrupted_installation_or_cleanup_resumes(lab3: Lab, point: str) -> N
         assert first.returncode == -9, first.stdout
         assert lab3.run(NEW, f"ls {WORK_DIRECTORY}").stdout
     done = run(lab3)
-    verdict = {"installation": "lost", "cleanup": "unfinished"}[point]
-    assert_recovered(lab3, done, writes, verdict=verdict)
+    assert_recovered(lab3, done, writes, verdict="unfinished")
     assert_no_stray_keys(lab3, done)
 
 
 @full
-def test_abort_removes_the_new_certificates(lab3: Lab) -> None:
-    """The host is restored. The issued certificates stay in the CA's database."""
+def test_nothing_is_issued_before_the_forced_start(lab3: Lab) -> None:
     replace_host(lab3)
     before = lab3.checksums()
     first = sabotaged(lab3, {"point": "test_stop_survivor[etcd-0.example.com] change 1", "how": "after"})
     assert first.returncode == -9, first.stdout
     done = run(lab3, "--abort")
     assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=["Every host is back in its original state."])
-    changed = not_undone(before, lab3.checksums(), ran_on=True)
-    assert [line for line in changed if "/etc/etcd/ca/" not in line] == []
+    assert not_undone(before, lab3.checksums(), ran_on=True) == []
     assert lab3.run(NEW, "ls /etc/etcd").stdout.split() == ["etcd.conf"]
 
 

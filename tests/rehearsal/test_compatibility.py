@@ -19,7 +19,15 @@ from tests.encrypted_backups import new_key
 from tests.rehearsal import data_only
 from tests.rehearsal.bumps import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import firewall, healthy_with_writes, joins_later, reissue_certificates, stop, take_port
+from tests.rehearsal.hazards import (
+    empty,
+    firewall,
+    healthy_with_writes,
+    joins_later,
+    reissue_certificates,
+    stop,
+    take_port,
+)
 from tests.rehearsal.kubeadm_clusters import VERSION, leftovers, process_ids
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
 from tests.rehearsal.meetings import remove_firewall
@@ -396,6 +404,32 @@ def test_a_renewal_that_the_release_began_is_aborted_or_resumed(lab3: Lab, relea
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@sampled(NINTH, since=NINTH)
+@pytest.mark.parametrize("first", ["recover", "abort", "recover with the release, and abort"])
+def test_a_failed_renewal_of_the_release_does_not_block_a_later_outage(lab3: Lab, release: Release, first: str) -> None:
+    writes = written(lab3, 20)
+    for host in ("etcd-0", "etcd-1", "etcd-2"):
+        reissue_certificates(lab3, host, ends=timedelta(days=10))
+    # Only `openssl ca` notices this, so every attempt to sign fails.
+    lab3.run("etcd-0", "sed -i 's/^default_md.*/default_md = unknown/' /etc/etcd/ca/openssl.cnf")
+    failed = release.run(lab3, "--renew-certificates")
+    assert failed.exit == 1, failed.output
+    empty(lab3, LOST)
+
+    if first.startswith("recover with the release"):
+        assert release.run(lab3).exit == 1
+    if first.endswith("abort"):
+        aborted = run(lab3, "--abort")
+        assert (aborted.exit, aborted.summary["class"], left_behind(lab3)) == (0, "aborted", []), aborted.output
+        assert [lab3.run(host, "pidof etcd", check=False).stdout for host in LOST] == ["", ""]
+    done = run(lab3)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert done.summary["recovery"] == done.folder.name
+    assert ("--renew-certificates" in done.flat) is (first == "recover")
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
 
 
 @sampled()

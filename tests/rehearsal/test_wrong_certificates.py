@@ -154,8 +154,10 @@ def test_lost_quorum_is_resumed(lab3: Lab) -> None:
     lab3.break_hosts(ALL[1:], "destroyed")
     for host in ALL:
         reissue_certificates(lab3, host, ends=PAST)
-    kill(lab3, "etcd-1", 1)
-    assert_repaired(run(lab3), "lost")
+    kill(lab3, "etcd-0", 1)
+    killed = sabotaged(lab3, {"point": "test_issue_joiner_certificates[etcd-1.example.com] change 1", "how": "after"})
+    assert killed.returncode == -9, killed.stdout
+    assert_repaired(run(lab3), "unfinished")
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from requorum.common import invocation
 from requorum.common.parsing.backup_names import ASIDE_PREFIX
+from requorum.hosts.diagnosis.preflight.certificates import is_renewed
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
@@ -45,7 +46,11 @@ def restoring_actions(facts: HostFacts) -> list[str]:
     if facts.unit.probe_removed:
         actions.append("Restore the liveness probe in the manifest.")
     actions += client_actions(facts)
-    if facts.issuing.there:
+    if is_renewed(facts):
+        actions.append("Keep the renewed certificates, and remove their requests.")
+    elif facts.issuing.untouched:
+        actions.append("Remove the certificate requests.")
+    elif facts.issuing.there:
         actions.append("Replace the newly issued certificates with the original ones. The CA keeps its record of them.")
     if stage_of(facts):
         actions.append("Remove the data that was restored from the snapshot.")

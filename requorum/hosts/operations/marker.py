@@ -17,6 +17,7 @@ from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline, Marker, id_of, line_of
+from requorum.hosts.facts.pki import certificate_requests
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.run.change import Change
 
@@ -63,7 +64,15 @@ def write_marker(
 ) -> list[Change]:
     """Record on the host which recovery is in progress, and the host's baseline. The arguments are those of `marker_for`."""
     content = marker_for(facts, template, removed=removed, lost=lost, foreign=foreign)
-    return [*runtime_of(facts).save_settings(facts), _write(facts, marker.PATH, content)]
+    forget = _forget_installation(facts) if facts.marker is None and not lost else []
+    return [*forget, *runtime_of(facts).save_settings(facts), _write(facts, marker.PATH, content)]
+
+
+def _forget_installation(facts: HostFacts) -> list[Change]:
+    """Make the certificates that an ended repair has installed part of the baseline. An abort would otherwise remove them."""
+    if not facts.issuing.placed and not facts.issuing.is_installing:
+        return []
+    return [RemoveFile(facts.name, certificate_requests.TARGETS), RemoveFile(facts.name, certificate_requests.PLACED)]
 
 
 def write_force_marker(facts: HostFacts, template: Marker) -> list[Change]:

@@ -17,8 +17,10 @@ from requorum.hosts.diagnosis.remembered import find_lost_in_markers, recall_dec
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
 from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
+from requorum.hosts.procedures.abort.changed_hosts import accept_changed_hosts
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.hosts.procedures.outlook import look_ahead
+from requorum.hosts.procedures.overtaken import end_overtaken_repairs
 from requorum.hosts.procedures.performance import correct_activities, correct_positions, list_given_up, measure_members
 from requorum.hosts.procedures.registry import Procedures, check_backups
 from requorum.hosts.recovery import locks
@@ -148,6 +150,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
                 elif isinstance(attempt, UndiscoveredError):
                     raise _ask(run, {**attempts, **idle}) from None
             run.surveyor = replace(run.surveyor, lost=run.surveyor.lost.union(idle))
+    end_overtaken_repairs(run)
     run.adopt_recovery()
     restores, aborts = run.is_restoring, run.mode == "abort"
     names_member = not set(run.request.decisions.lost) <= set(run.survey)
@@ -156,6 +159,8 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
         run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts, once_lost=used.lost
     )
     run.decide(recalled.decisions)
+    if aborts:
+        accept_changed_hosts(run)
     undeclared = {name: error for name, error in idle.items() if not run.inventory.consent.is_lost(name)}
     emptied = [name for name in emptied_hosts(run.survey) if not run.inventory.consent.is_lost(name)]
     is_only_emptied = emptied and not run.reached

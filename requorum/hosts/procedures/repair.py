@@ -2,6 +2,9 @@
 
 A repair never overrules the diagnosis, which knows the repairs that a run can make and plans with them.
 The steps of a recovery write its marker, take the backups and verify the cluster.
+
+Invariant: an unfinished repair never keeps a cluster down. In an outage, a run does without the repair's unreachable hosts,
+and postpones whatever is optional and would stand in its way. `overtaken` ends a repair whose quorum is gone.
 """
 
 from __future__ import annotations
@@ -9,18 +12,22 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from requorum.audit.journal.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.report.terms import REPAIR
 from requorum.common import bundle, invocation
 from requorum.common.problems import Problem
+from requorum.etcd.alarms import CORRUPT, NOSPACE
+from requorum.hosts.diagnosis.preflight.capacity import has_alarm
+from requorum.hosts.diagnosis.unfinished_repairs import Overtaken, PostponedRepairs
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.hosts.recovery.roles import Roles, role
+from requorum.hosts.recovery.run import Run
 from requorum.run.description import Item
-from requorum.run.diagnosis import RepairWork
+from requorum.run.diagnosis import RepairWork, RollbackPlan
 from requorum.run.roles import CONTROL_NODE, REPAIR_ROLE, LocalRole
 from requorum.run.verdict import Verdict
 
@@ -30,6 +37,11 @@ class Repairable:
     """The plan of a check: the faults that a recovery would repair."""
 
     faults: tuple[Problem, ...] = ()
+
+
+class _Planned(NamedTuple):
+    diagnosis: HostDiagnosis
+    obstacles: list[Problem]
 
 
 class Repair(Procedure):
@@ -69,6 +81,22 @@ class Repair(Procedure):
     def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
         """Return why the repair must not be made."""
         return ()
+
+    def find_optional(self, diagnosis: HostDiagnosis) -> Collection[str]:
+        """Return the hosts that the cluster does not need repaired. Obstacles postpone them in a resumed run's outage."""
+        return ()
+
+    def find_postponed(self, diagnosis: HostDiagnosis) -> Collection[str]:
+        """Return the hosts that this run leaves for later in any case."""
+        return ()
+
+    def advise_finishing(self, work: RepairWork) -> str:
+        """Return how to finish postponed work, as the end of a sentence; empty if every recovery finds it by itself."""
+        return ""
+
+    def add_plan(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
+        """Return the diagnosis with what the repair decides for `work.hosts`."""
+        return diagnosis
 
     def is_past_no_return(self) -> bool:
         """Return whether the facts show that `no_return` may have happened. By default, a marker is taken to show it."""
@@ -154,20 +182,67 @@ class Repair(Procedure):
         return replace(
             found,
             verdict=Verdict.UNFINISHED if found.verdict is Verdict.HEALTHY else found.verdict,
-            proof=(*found.proof, f"A repair is pending on {', '.join(work.hosts)}: {self.title}."),
+            proof=(*found.proof, self._describe_pending(work)),
             repairs=(*found.repairs, work),
         )
 
     def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
-        """Add the obstacles or, in an abort, what is undone and whether that is still possible."""
+        """Add the plan and the obstacles or, in an abort, what is undone and whether that is still possible."""
+        for work in (self.run.local_state.get(Overtaken) or Overtaken()).repairs:
+            if work.name == self.name:
+                found = self._add_task(found, work)
         if not self.applies():
             return found
-        if (plan := found.rollback) is None:
+        if found.rollback is not None:
+            return self._add_undo(self.add_plan(found), found.rollback)
+
+        is_outage = _is_outage(found, self.run)
+        unreachable = [name for name in self.work.hosts if name not in self.run.reached]
+        if unreachable and not is_outage:
             summary, remedy = "It is unreachable, and its repair is unfinished.", "Bring the host up, then rerun."
-            away = [name for name in self.work.hosts if name not in self.run.reached]
-            return found.refused(
-                [Problem("host-unreachable", n, summary, remedy) for n in away] or self.obstacles(found)
-            )
+            return found.refused(Problem("host-unreachable", name, summary, remedy) for name in unreachable)
+        postponed = {*unreachable, *self.find_postponed(found)}
+        planned = self._plan_without(found, postponed)
+        # A first run is refused instead, because the operator can simply leave out what asks for the repair.
+        if is_outage and self.run.own_markers and planned.obstacles:
+            planned = self._plan_without(found, postponed.union(self.find_optional(found)))
+        return planned.diagnosis.refused(planned.obstacles)
+
+    def _plan_without(self, diagnosis: HostDiagnosis, postponed: Collection[str]) -> _Planned:
+        """Plan the repair for the hosts that are not postponed, and leave a task for the others."""
+        if postponed:
+            diagnosis = self._postpone(diagnosis, postponed)
+        repair = type(self)(self.run.with_diagnosis(diagnosis))
+        if not repair.applies():
+            return _Planned(diagnosis, [])
+        diagnosis = repair.add_plan(diagnosis)
+        return _Planned(diagnosis, list(repair.obstacles(diagnosis)))
+
+    def _postpone(self, diagnosis: HostDiagnosis, hosts: Collection[str]) -> HostDiagnosis:
+        work = self.work
+        remaining = replace(work, hosts=tuple(name for name in work.hosts if name not in hosts))
+        postponed = replace(work, hosts=tuple(name for name in work.hosts if name in hosts))
+        repairs = [remaining if other == work else other for other in diagnosis.repairs]
+        proof = [line for line in diagnosis.proof if line != self._describe_pending(work)]
+        if remaining.hosts:
+            proof.append(self._describe_pending(remaining))
+        else:
+            repairs.remove(remaining)
+        return self._add_task(replace(diagnosis, repairs=tuple(repairs), proof=tuple(proof)), postponed)
+
+    def _add_task(self, diagnosis: HostDiagnosis, work: RepairWork) -> HostDiagnosis:
+        advice = self.advise_finishing(work)
+        if not advice:
+            return diagnosis
+        news = f"An unfinished repair on {', '.join(work.hosts)} is left for later."
+        task = f"{news} Once every member is healthy, {advice}"
+        postponed = PostponedRepairs((*diagnosis.plan(PostponedRepairs).tasks, task))
+        return replace(diagnosis.with_plan(postponed), proof=(*diagnosis.proof, news))
+
+    def _describe_pending(self, work: RepairWork) -> str:
+        return f"A repair is pending on {', '.join(work.hosts)}: {self.title}."
+
+    def _add_undo(self, found: HostDiagnosis, plan: RollbackPlan) -> HostDiagnosis:
         if self.is_irreversible:
             remedy = f"Finish the repair:\n  {invocation.command('recovery')}"
             plan = replace(plan, problems=(*plan.problems, Problem(ABORT_TOO_LATE, "", self._too_late(), remedy)))
@@ -217,3 +292,10 @@ class Repair(Procedure):
 
     def describe_for_abort(self) -> tuple[str, str]:
         return f"It is a repair: {self.title}.", "same state"
+
+
+def _is_outage(diagnosis: HostDiagnosis, run: Run) -> bool:
+    """Return whether clients cannot write, or the run has members to bring back."""
+    if diagnosis.down or diagnosis.to_start or diagnosis.joiners or diagnosis.removals:
+        return True
+    return any(has_alarm(facts, alarm) for facts in run.reached.values() for alarm in (NOSPACE, CORRUPT))

@@ -128,7 +128,7 @@ def drop_forbidden_names(content: Content, host: HostFacts, kind: str, signers: 
 
     A name in etcd's advertised URLs stays, because the certificate is useless without it. `check_order` refuses it.
     """
-    advertised = set()
+    advertised: set[str | None] = set()
     for sharing in kinds_sharing_files(host, kind) & PAIRS.keys():
         advertised.update(urlsplit(url).hostname for url in PAIRS[sharing].urls_in(host.conf))
     entries = []

@@ -32,8 +32,8 @@ def configured_kinds(host: HostFacts) -> list[str]:
 
 
 def begun_kinds(host: HostFacts) -> set[str]:
-    """Return the kinds that an interrupted run has requested and not installed."""
-    if host.issuing.placed:
+    """Return the kinds that an interrupted run has begun to install."""
+    if not host.issuing.is_installing:
         return set()
     return {kind for kind, _ in host.issuing.requests}
 

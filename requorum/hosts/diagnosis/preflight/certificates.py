@@ -64,6 +64,8 @@ _SAFE_NAME = re.compile(r"(DNS|IP):[A-Za-z0-9.:*_-]+|(URI|email):.*")
 
 REPAIR = "certificates"
 """The name of the repair that replaces expired or wrong certificates."""
+EXPIRING = "expiring on "
+"""Followed by a host's name, the key in that repair's details that says that its certificates are renewed on request."""
 
 
 @dataclass(frozen=True)
@@ -149,8 +151,6 @@ class Renewal:
     """All orders of the run, including those for joining hosts."""
     expiring: tuple[str, ...] = ()
     """The members whose certificates are renewed before they expire, one member at a time."""
-    postponed: tuple[str, ...] = ()
-    """Those of them that a resumed run leaves as they are, because their restart is no longer safe."""
 
 
 def certificate_orders(
@@ -366,6 +366,15 @@ def kinds_to_renew(moved: HostFacts) -> tuple[str, ...]:
         if lacks_address or kind in begun_kinds(moved):
             kinds.append(kind)
     return tuple(kinds)
+
+
+def is_renewed(host: HostFacts) -> bool:
+    """Return whether a member serves with certificates that the unfinished run has renewed on request.
+
+    An abort keeps those. They work, and the old ones may have expired since.
+    """
+    details = [key for work in (host.marker.repairs if host.marker else ()) for key, _ in work.details]
+    return EXPIRING + host.name in details and host.issuing.placed and host.api.is_healthy and not host.move
 
 
 def _names_to_keep(host: HostFacts) -> set[str]:

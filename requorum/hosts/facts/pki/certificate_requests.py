@@ -23,6 +23,7 @@ for kind in {" ".join(KINDS)}; do
   [ -s {FOLDER}/$kind.key ] && [ -s {FOLDER}/$kind.csr ] && echo "request $kind $(base64 -w0 < {FOLDER}/$kind.csr)"
 done
 [ ! -e {PLACED} ] || echo placed
+[ -e {TARGETS} ] || echo untouched
 """
 
 
@@ -34,6 +35,13 @@ class CertificateRequests:
     """The kind and PEM text of each signing request whose key also exists."""
     placed: bool = False
     """The new certificates are installed."""
+    untouched: bool = False
+    """The installation has not begun, so every file that etcd uses is as it was."""
+
+    @property
+    def is_installing(self) -> bool:
+        """An installation was interrupted, and may have replaced some of the files."""
+        return self.there and not self.placed and not self.untouched
 
     def request(self, kind: str) -> str:
         return dict(self.requests).get(kind, "")
@@ -46,6 +54,7 @@ def parse(output: str) -> CertificateRequests:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     there = False
     placed = False
+    untouched = False
     requests = []
     for line in output.splitlines():
         try:
@@ -54,12 +63,14 @@ def parse(output: str) -> CertificateRequests:
                     there = True
                 case ["placed"]:
                     placed = True
+                case ["untouched"]:
+                    untouched = True
                 case ["request", kind, encoded] if kind in KINDS:
                     requests.append((kind, base64.b64decode(encoded, validate=True).decode("ascii")))
                 case _:
                     raise ValueError("unknown line")
         except ValueError as error:
             raise ValueError(
-                f"expected a line about {FOLDER} (folder, request, placed), found {line[:200]!r} ({error})"
+                f"expected a line about {FOLDER} (folder, request, placed, untouched), found {line[:200]!r} ({error})"
             ) from None
-    return CertificateRequests(there, tuple(requests), placed)
+    return CertificateRequests(there, tuple(requests), placed, untouched)

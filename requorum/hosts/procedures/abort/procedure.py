@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 
 from requorum.audit.report.terms import Terms
 from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.procedures.abort.changed_hosts import ChangedHosts
 from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.recovery.run import Run
@@ -25,7 +27,12 @@ class AbortProcedure(Procedure):
         if not self.applies():
             return found
         run = self.run
-        return found.with_plan(plan_rollback(run.inventory, run.survey, run.client_hosts))
+        plan = plan_rollback(run.inventory, run.survey, run.client_hosts)
+        return found.with_plan(replace(plan, left=(*self._changed_since, *plan.left)))
+
+    @property
+    def _changed_since(self) -> tuple[str, ...]:
+        return (self.run.local_state.get(ChangedHosts) or ChangedHosts()).notes
 
     def applies(self) -> bool:
         return self.run.mode == "abort"
@@ -38,7 +45,11 @@ class AbortProcedure(Procedure):
         if self.run.inventory.steps:
             yield "Unchanged", "What site steps changed during the recovery will not be undone."
         _, state = self._undone.describe_for_abort()
-        yield "", f"The cluster will be in the {state} as before the {self.terms.noun}. The backups will stay."
+        otherwise = " otherwise" if self._changed_since else ""
+        yield (
+            "",
+            f"The cluster will{otherwise} be in the {state} as before the {self.terms.noun}. The backups will stay.",
+        )
 
     @property
     def terms(self) -> Terms:
@@ -82,4 +93,6 @@ class AbortProcedure(Procedure):
             return "aborted", ["There is nothing to roll back.", "Nothing was changed.", *plan.left]
         backups = f"The backups stay on the hosts: {inventory.backup.directory}/etcd-*-{plan.recovery}"
         but = ", except for what site steps changed" if inventory.steps else ""
+        if self._changed_since:
+            but += " and as noted below" if but else ", except as noted below"
         return "aborted", [f"Every host is back in its original state{but}.", backups, *plan.left]

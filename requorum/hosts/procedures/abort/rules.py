@@ -23,6 +23,7 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.hosts.diagnosis.keep_stopped import fence_advice, stays_stopped
 from requorum.hosts.diagnosis.lineage import own_id, removed_by
 from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.certificates import EXPIRING
 from requorum.hosts.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.hosts.diagnosis.rollback import (
     HostRollbackPlan,
@@ -32,6 +33,7 @@ from requorum.hosts.diagnosis.rollback import (
     left_to_undo,
     restoring_actions,
 )
+from requorum.hosts.diagnosis.unfinished_repairs import is_only_repair
 from requorum.hosts.diagnosis.unreachable import (
     Survey,
     is_declared_lost,
@@ -82,9 +84,13 @@ def plan_rollback(
         *duplicate_machines(clients, reached, inventory.all_names),
     ]
     for marker in sorted({replace(one, found=None) for one in markers.values()}, key=lambda one: one.recovery):
-        problems += _check_before_point_of_no_return(marker, survey, kept)
-        problems += _check_survivor_marked(marker, survey)
-        problems += _check_members_in_inventory(marker, inventory, survey, kept)
+        doubts = check_membership(marker, inventory, survey)
+        if doubts and _can_ignore(doubts, marker, reached):
+            left.append(
+                "The members have changed since the repair began, or cannot be verified. They stay as they are."
+            )
+        else:
+            problems += doubts
     problems += uninspected
     problems += [_unreachable_client(host) for host in client_hosts.values() if isinstance(host, UnreachableHost)]
     problems += [problem for facts in reached for problem in _check_restorable(facts)]
@@ -102,7 +108,7 @@ def plan_rollback(
         ),
         problems=tuple(problems),
         left=tuple(left),
-        restores_hosts=bool(left_to_undo(newest, survey)),
+        restores_hosts=bool(left_to_undo(newest, survey)) and not _leaves_members_alone(newest, reached),
         restarts=restarts,
     )
 
@@ -112,7 +118,7 @@ def rollback_actions(facts: HostFacts) -> list[str]:
     baseline = facts.baseline
     if baseline is None or not baseline.runs or facts.processes:
         return restoring_actions(facts)
-    start = "Start etcd." if baseline.starts else "Leave etcd stopped: its data was already gone before the recovery."
+    start = "Start etcd." if baseline.starts else "Leave etcd stopped: it has no data to start from."
     return [*restoring_actions(facts), start]
 
 
@@ -163,6 +169,35 @@ def _describe_earlier_force(facts: HostFacts) -> list[str]:
 
 
 # What prevents the rollback
+
+
+def check_membership(marker: Marker, inventory: Inventory, survey: Survey) -> list[Problem]:
+    """Return why the members that a recovery began with may not be the cluster any more."""
+    discarded = find_discarded_before_abort(inventory, survey)
+    kept = [facts for facts in reached_hosts(survey) if facts.name not in discarded]
+    return [
+        *_check_before_point_of_no_return(marker, survey, kept),
+        *_check_survivor_marked(marker, survey),
+        *_check_members_in_inventory(marker, inventory, survey, kept),
+    ]
+
+
+def _can_ignore(doubts: Sequence[Problem], marker: Marker, reached: Sequence[HostFacts]) -> bool:
+    """Return whether an abort is safe and complete despite these findings of `check_membership`."""
+    if not _leaves_members_alone(marker, reached):
+        return False
+    if any(facts.forced or facts.unit.forced for facts in reached):
+        return False  # Someone is forcing a new cluster by hand, which only a recovery can finish.
+    # A renewal never changes the member list. Any other repair may have come with a removal, which has to be finished.
+    is_renewal = any(key.startswith(EXPIRING) for work in marker.repairs for key, _ in work.details)
+    return is_renewal or not any(problem.code == "abort-too-late" for problem in doubts)
+
+
+def _leaves_members_alone(marker: Marker, reached: Sequence[HostFacts]) -> bool:
+    """Return whether this is a repair that has taken no member out, and whose abort starts none."""
+    if not is_only_repair(marker, reached):
+        return False
+    return not any(facts.baseline and facts.baseline.starts and not facts.processes for facts in reached)
 
 
 def _check_empty_hosts_stopped(reached: Sequence[HostFacts], kept: Sequence[HostFacts]) -> list[Problem]:
@@ -247,7 +282,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey, kept: Seque
             f"{describe_absence(survivor)}: {survivor.reason.rstrip('.')}" if survivor else "is not in the inventory"
         )
         summary = f"The survivor {state}. Whether a new cluster was forced on it is unknown."
-        remedy = f"Bring up {marker.survivor}, then abort again."
+        remedy = f"Bring up {marker.survivor}, then abort again.\nIf it will not come back: {finish_advice()}"
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
     if survivor.forced and not survivor.was_found_forced:
         return [

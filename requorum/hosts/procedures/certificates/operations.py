@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.diagnosis.preflight.certificate_files import kinds_sharing_files
-from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
+from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder, is_renewed
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.certificate_requests import FOLDER
 from requorum.hosts.procedures.certificates.changes import (
@@ -95,6 +95,8 @@ def roll_back(facts: HostFacts) -> list[Change]:
         return []
     if facts.marker is None:
         return []  # Only the marker names the recovery, and so the directory with the replaced files.
+    if is_renewed(facts):
+        return remove_requests(facts)
     return [
         RestoreCertificates(facts.name, replaced_directory(facts.marker.recovery, facts)),
         RemoveCertificateRequests(facts.name),

@@ -17,7 +17,7 @@ from requorum.common.problems import Problem
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.tls.certificates import CERTIFICATE_DAYS, PAIRS
 from requorum.hosts.diagnosis.preflight.certificate_files import begun_kinds, configured_kinds
-from requorum.hosts.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal
+from requorum.hosts.diagnosis.preflight.certificates import EXPIRING, REPAIR, CertificateOrder, Renewal, is_renewed
 from requorum.hosts.diagnosis.preflight.clocks import check_clock
 from requorum.hosts.diagnosis.preflight.running import check_files_loaded, find_outdated_kinds, would_restart_unchanged
 from requorum.hosts.diagnosis.preflight.start_failures import check_certificates
@@ -26,11 +26,13 @@ from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.restart import NO_LOSS
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 from requorum.hosts.procedures.certificates import rules
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.hosts.procedures.consequences import about
 from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
+from requorum.hosts.recovery.roles import Role, Roles
 from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork
 from requorum.run.verdict import Verdict
@@ -39,8 +41,7 @@ _WRITING = "writing-but-not-responding"
 _FAULTY_PEER = "faulty peer certificate"
 _ONLY_RESTARTS = "only restarts"
 """The key in the marker's details that says that the repair issues nothing."""
-_EXPIRING = "expiring on "
-"""Followed by a host's name, the key in the marker's details that says that its certificates are renewed on request."""
+_EARLY_STEPS = ("test_replace_certificates", "test_issue_certificates")
 
 
 class CertificateRepair(Repair):
@@ -48,7 +49,6 @@ class CertificateRepair(Repair):
 
     name = REPAIR
     steps_file = "test_wrong_certificates.py"
-    no_return = "a member's first response with its new certificates"
     corrects = (
         "certificate-expired",
         "certificate-key-mismatch",
@@ -67,6 +67,11 @@ class CertificateRepair(Repair):
         if self._only_renews:
             return "Renew expiring certificates"
         return "Replace expired or wrong certificates"
+
+    @property
+    def no_return(self) -> str:  # type: ignore[override]
+        """A renewal has none, because an abort keeps the new certificates of the members that serve with them."""
+        return "" if self._only_renews else "a member's first response with its new certificates"
 
     @property
     def _days(self) -> int:
@@ -103,9 +108,9 @@ class CertificateRepair(Repair):
         for name, facts in reached.items():
             if not facts.has_data and not may_join(self.run.inventory, name):
                 continue  # This host stays out of the cluster.
-            if begun_kinds(facts):
+            if begun_kinds(facts) and facts.marker:
                 continue  # An interrupted join finishes its own certificates, and an interrupted repair is in the marker.
-            if not rules.find_faults(facts, reached):
+            if not rules.find_faults(facts, reached) and not _may_have_wrong_client_key(facts):
                 continue
             if rules.check_can_replace(facts, reached):
                 continue  # The diagnosis must not count on new certificates. `conclude` says why there will be none.
@@ -122,7 +127,7 @@ class CertificateRepair(Repair):
                 details[name] = _FAULTY_PEER
         expiring = self._find_expiring()
         for name in expiring:
-            details[_EXPIRING + name] = "yes"
+            details[EXPIRING + name] = "yes"
         if not rules.find_outdated(reached):
             return details
         if self._find_faulty() or expiring:
@@ -219,15 +224,19 @@ class CertificateRepair(Repair):
             advice=(),
         )
 
+    def add_plan(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
+        return diagnosis.with_plan(Renewal(self._orders(diagnosis), self._serving_renewals(diagnosis)))
+
     def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
-        """Add the orders. If certificates are a reason to refuse, also say why they cannot be issued again."""
-        if any(work.name == self.name for work in found.repairs):
-            renewal = Renewal(self._orders(found), self._serving_renewals(found), self._postponed(found))
-            found = found.with_plan(renewal)
+        """If certificates are a reason to refuse, also say why they cannot be issued again."""
         # A renewal that has begun is not refused. It postpones the restarts that are no longer safe.
         if self.run.request.renew_certificates and not self._recorded():
             found = found.refused(self._check_renewal(found))
         found = super().conclude(found)
+        kept = [name for name, facts in self.run.reached.items() if is_renewed(facts) and rules.needs_restart(facts)]
+        if found.rollback and kept:
+            left = f"etcd may still use the old certificates on {', '.join(kept)}. Restart it, one host at a time."
+            found = found.with_plan(replace(found.rollback, left=(*found.rollback.left, left)))
         blamed = [problem.host for problem in found.problems if problem.code in (*self.corrects, _WRITING)]
         for name in blamed:
             if name in self.run.reached:
@@ -245,15 +254,54 @@ class CertificateRepair(Repair):
             return ()
         return tuple(name for name in _expiring_hosts(self.work) if name in (*diagnosis.members, *diagnosis.to_start))
 
-    def _postponed(self, diagnosis: HostDiagnosis) -> tuple[str, ...]:
-        """Return the members that a resumed renewal must not restart. A refusal would also block the cluster's repair."""
-        if not self._recorded():
-            return ()  # `_check_renewal` refuses a new renewal instead.
+    def find_optional(self, diagnosis: HostDiagnosis) -> list[str]:
+        """Return the hosts whose present certificates work."""
         reached = self.run.reached
-        restarted = [name for name in self._serving_renewals(diagnosis) if rules.needs_restart(reached[name])]
-        if _changes_members(diagnosis) or diagnosis.missing:
-            return tuple(restarted)  # The cluster is not whole, so any restart could cost the quorum.
-        return tuple(name for name in restarted if not would_restart_unchanged(reached[name]))
+        # Their files may be right, but their processes have yet to read them.
+        unresponsive = unresponsive_members(diagnosis, reached)
+        optional = []
+        for name, facts in reached.items():
+            if name not in self.work.hosts or name in unresponsive:
+                continue
+            if not (
+                rules.find_faults(facts, reached) or find_outdated_kinds(facts) or _may_have_wrong_client_key(facts)
+            ):
+                optional.append(name)
+        return optional
+
+    def find_postponed(self, diagnosis: HostDiagnosis) -> list[str]:
+        """Return the members whose renewal a resumed run does not continue."""
+        if not self._recorded():
+            return []  # `_check_renewal` refuses a new renewal instead.
+        reached = self.run.reached
+        renewed = [name for name in self.find_optional(diagnosis) if name in _expiring_hosts(self.work)]
+        if diagnosis.verdict is Verdict.LOST or diagnosis.joiners or diagnosis.removals:
+            return renewed  # It may fail again, and would then keep the run from bringing the members back.
+        restarted = [name for name in renewed if rules.needs_restart(reached[name])]
+        if diagnosis.to_start or diagnosis.missing:
+            return restarted  # The cluster is not whole, so any restart could cost the quorum.
+        return [name for name in restarted if not would_restart_unchanged(reached[name])]
+
+    def advise_finishing(self, work: RepairWork) -> str:
+        renewed = _expiring_hosts(work)
+        if not renewed:
+            return ""
+        # A new renewal would find their files in order, although etcd may still use the old ones.
+        installed = [facts for name, facts in self.run.reached.items() if name in renewed and facts.issuing.placed]
+        stale = ", ".join(facts.name for facts in installed if rules.needs_restart(facts))
+        restart = f"restart etcd on {stale}, one host at a time, and " if stale else ""
+        return f"{restart}run:\n  {invocation.plain('recovery', renew_certificates=True)}"
+
+    @classmethod
+    def issued_late(cls, roles: Roles) -> set[str]:
+        """Return the hosts outside the cluster that get certificates. They can wait until the cluster accepts writes."""
+        hosts = {*hosts_with_faults(roles.diagnosis, roles.reached), *roles.hosts(Role.NEEDS_CERTIFICATES)}
+        late = set()
+        for name in hosts.intersection(roles.diagnosis.others):
+            # A plan that an earlier release has made keeps its order.
+            if not any(f"{step}[{name}]" in roles.approved_steps for step in _EARLY_STEPS):
+                late.add(name)
+        return late
 
     def _check_renewal(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield why a requested renewal must not begin."""
@@ -301,10 +349,15 @@ class CertificateRepair(Repair):
         """Yield why the certificates cannot be issued, and what would still be wrong with them."""
         reached = self.run.reached
         orders = found.plan(Renewal).orders
+        # Such a host stays fenced, so neither its certificates nor its clock concern the members.
+        outside = set(found.others) - set(found.joiners)
         for order in orders:
-            if order.is_renewal:  # A problem of a join only leaves that host out.
-                yield from order.problems
+            # A problem of a join only leaves that host out.
+            if order.is_renewal and order.host not in outside:
+                yield from (problem for problem in order.problems if problem.host not in outside)
         for name in self.work.hosts:
+            if name in outside:
+                continue
             facts = reached[name]
             # Whatever gets a new certificate in this run, for any reason, is no obstacle.
             replaced = rules.kinds_to_replace(facts, reached)
@@ -343,8 +396,6 @@ class CertificateRepair(Repair):
         running = list(
             dict.fromkeys((*unresponsive_members(diagnosis, self.run.reached), *expiring_members(diagnosis)))
         )
-        later = "A restart is not safe now. Once every member is healthy, restart etcd there, and ask for the renewal again."
-        yield from about(diagnosis.plan(Renewal).postponed, "Not renewed", later)
         restarted = [name for name in running if rules.needs_restart(self.run.reached[name])]
         left = [name for name in running if name not in restarted]
         yield from about(left, "Running", "etcd will read the new certificates without a restart.")
@@ -435,6 +486,8 @@ class CertificateRepair(Repair):
 
     def is_past_no_return(self) -> bool:
         """Return whether a member serves, or has served, with new certificates. The old ones would take it down again."""
+        if self._only_renews:
+            return False
         reached = self.run.reached
         for name, facts in reached.items():
             if name not in self.work.hosts:
@@ -459,6 +512,11 @@ def _is_refused_only_for_writes(diagnosis: HostDiagnosis, work: RepairWork) -> b
     return all(problem.code == _WRITING and problem.host in work.hosts for problem in diagnosis.problems)
 
 
+def _may_have_wrong_client_key(facts: HostFacts) -> bool:
+    """Return whether an installation of client certificates was interrupted. The survey does not read their keys."""
+    return not begun_kinds(facts).isdisjoint(CLIENTS)
+
+
 def _changes_members(diagnosis: HostDiagnosis) -> bool:
     return bool(diagnosis.to_start or diagnosis.joiners or diagnosis.removals)
 
@@ -472,7 +530,7 @@ def _repaired_hosts(diagnosis: HostDiagnosis) -> list[str]:
 
 
 def _expiring_hosts(work: RepairWork) -> tuple[str, ...]:
-    return tuple(name for name in work.hosts if _EXPIRING + name in dict(work.details))
+    return tuple(name for name in work.hosts if EXPIRING + name in dict(work.details))
 
 
 # These three are in `requorum.api`, so the names of their arguments are released.
@@ -480,8 +538,7 @@ def _expiring_hosts(work: RepairWork) -> tuple[str, ...]:
 
 def expiring_members(found: HostDiagnosis) -> tuple[str, ...]:
     """Return the members whose certificates are renewed before they expire."""
-    renewal = found.plan(Renewal)
-    return tuple(name for name in renewal.expiring if name not in renewal.postponed)
+    return found.plan(Renewal).expiring
 
 
 def hosts_with_faults(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:

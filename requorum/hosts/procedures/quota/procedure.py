@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from requorum.common import bundle
+from requorum.common import bundle, invocation
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import size as readable
 from requorum.etcd.alarms import can_keep_history, has_room
@@ -19,6 +20,7 @@ from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
+    check_quota,
     configured_quota,
     database_bytes,
     has_quota_flag,
@@ -42,6 +44,7 @@ from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_sp
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
+from requorum.run.diagnosis import RepairWork
 from requorum.run.unknown import MissingFactError
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
@@ -290,6 +293,19 @@ class RaiseQuota(Repair):
                     remedy = describe_edit(facts, {QUOTA: str(self.quota)})
                 yield Problem("quota-not-editable", facts.name, f"Its quota cannot be edited: {reason}", remedy)
         yield from _check_unshrunk_database(self.run)
+
+    def find_optional(self, diagnosis: HostDiagnosis) -> Collection[str]:
+        """Return every host, unless the cluster needs the new quota to accept writes."""
+        source = self.run.reached.get(diagnosis.survivor)
+        if source is None or any(check_quota(facts, source) for facts in _possible_members(self.run)):
+            return ()
+        return self.work.hosts
+
+    def advise_finishing(self, work: RepairWork) -> str:
+        quota = dict(work.details).get("quota", "")
+        if not quota.isdecimal():
+            return ""
+        return f"run:\n  {invocation.plain('recovery', Decisions(quota=int(quota)))}"
 
     def _why_not_editable(self, facts: HostFacts) -> str:
         if not facts.advisor.edits_settings and configured_quota(facts) < self.quota:

@@ -80,7 +80,7 @@ def codes(plan: HostRollbackPlan) -> list[tuple[str, str]]:
 RECOVERY = recovery_marker().recovery
 ASIDE_2 = f"openshift-backup-requorum-{RECOVERY}"
 LEFT = f"Keep the data from the unfinished join in {ASIDE_2}-after."
-NOT_STARTED = "Leave etcd stopped: its data was already gone before the recovery."
+NOT_STARTED = "Leave etcd stopped: it has no data to start from."
 FINISH = "Finish the recovery: run `pytest runbook/`."
 SET_ASIDE = replace(
     emptied(2, STOPPED), machine=machine(2, has_wal=False, data_entries=(ASIDE_2,), data_aside=frozenset({RECOVERY}))

@@ -15,6 +15,8 @@ from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.certificates import rules
+from requorum.hosts.procedures.certificates.changes import RemoveCertificateRequests, RestoreCertificates
+from requorum.hosts.procedures.certificates.operations import roll_back
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
 from requorum.run.verdict import Verdict
@@ -79,7 +81,7 @@ def test_a_restart_that_pauses_writes_is_announced(monkeypatch: pytest.MonkeyPat
     assert (PAUSE_NOTICE in dict(CertificateRepair(run).consequences())["Restart"]) is not can_spare
 
 
-def test_a_resumed_run_needs_no_option_and_can_abort_until_a_member_is_renewed() -> None:
+def test_a_resumed_run_needs_no_option_and_an_abort_keeps_what_is_renewed() -> None:
     first = renewal()
     hosts = [replace(facts, marker=marker_for(facts, first.marker)) for facts in first.reached.values()]
     begun = run_for(*hosts, faulty=ALL_EXPIRING)
@@ -92,8 +94,12 @@ def test_a_resumed_run_needs_no_option_and_can_abort_until_a_member_is_renewed()
     assert tuple(order.host for order in later.orders()) == names(1, 2)
     assert (later.hosts(steps.expiring_certificates), CertificateRepair(later).is_irreversible) == (
         names(0, 1, 2),
-        True,
+        False,
     )
+    renewed = later.reached[names(0)[0]]
+    failed = replace(renewed, api=stopped(0).api)
+    assert [type(change) for change in roll_back(renewed)] == [RemoveCertificateRequests]
+    assert [type(change) for change in roll_back(failed)] == [RestoreCertificates, RemoveCertificateRequests]
 
 
 @pytest.mark.parametrize("obstacle", ["", "unsafe restart", "stopped member"])

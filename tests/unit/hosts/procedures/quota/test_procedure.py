@@ -13,6 +13,7 @@ from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.quota import procedure as space
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
+from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
 from runbook import test_full_quota as steps
@@ -142,7 +143,8 @@ def test_writes_after_the_repair_are_not_compacted_by_a_resumed_run(examine: Exa
     assert (run.acts, FreeSpace(run).members) == (True, [])
 
 
-def test_an_abort_is_refused_after_the_compaction_or_an_edit(examine: Examine) -> None:
+def test_an_abort_is_refused_after_the_compaction_or_an_edit(examine: Examine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(HostBaseline, "check_settings", lambda _: [])  # It reads the backup on the host.
     hosts = marked(examine(*FULL, quota=4 * GIB, compacted=7), *FULL)
     assert codes(examine(*hosts, mode="abort", compacted=7)) == []
     assert codes(examine(*hosts, mode="abort", compacted=50)) == [ABORT_TOO_LATE]

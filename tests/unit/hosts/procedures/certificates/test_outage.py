@@ -1,0 +1,60 @@
+"""Only the certificates that the first write needs are issued before it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.hosts.diagnosis.unfinished_repairs import PostponedRepairs
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki.ca import Ca
+from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.operations.marker import marker_for
+from runbook import test_certificates, test_expiring_certificates, test_wrong_certificates
+from tests.unit.builders import emptied, healthy, leaderless, name, names, stopped
+from tests.unit.hosts.procedures.certificates.renewals import ALL_EXPIRING, renewal
+from tests.unit.hosts.procedures.certificates.tls_runs import KEY, run_for, use_tls, valid  # noqa: F401
+from tests.unit.made_certificates import files
+
+REQUESTED = CertificateRequests(True, (("peer", "x"),), untouched=True)
+
+
+def after_renewal(*hosts: HostFacts) -> list[HostFacts]:
+    """Return these hosts with the marker of a renewal that began while they served."""
+    marker = renewal().marker
+    return [replace(facts, marker=marker_for(healthy(n), marker)) for n, facts in enumerate(hosts)]
+
+
+@pytest.mark.parametrize(
+    ("states", "ca"),
+    [((leaderless, emptied, emptied), KEY), ((healthy, healthy, emptied), KEY), ((stopped, stopped, stopped), Ca())],
+    ids=["lost quorum", "a member to replace", "stopped members, and the CA's key is gone"],
+)
+def test_a_failed_renewal_is_not_repeated_in_an_outage(states, ca: Ca) -> None:
+    hosts = [replace(state(n), issuing=REQUESTED) for n, state in enumerate(states)]
+    run = run_for(*after_renewal(*hosts), faulty=ALL_EXPIRING, ca=ca)
+    assert (run.acts, run.orders(), len(run.current_diagnosis.plan(PostponedRepairs).tasks)) == (True, [], 1)
+    assert run.hosts(test_wrong_certificates.faulty_certificates) == ()
+    assert run.hosts(test_expiring_certificates.expiring_certificates) == ()
+
+
+def test_a_certificate_that_the_renewal_has_broken_is_still_replaced() -> None:
+    hosts = after_renewal(leaderless(0), emptied(1), emptied(2))
+    run = run_for(*hosts, faulty={**ALL_EXPIRING, 0: files(valid(0), key="other")})
+    assert (run.acts, run.hosts(test_wrong_certificates.faulty_certificates)) == (True, names(0))
+
+
+def test_only_the_survivor_gets_certificates_before_the_forced_start() -> None:
+    faulty = {0: files(valid(1)), 1: files(valid(0)), 2: files(None)}
+    roles = (
+        test_wrong_certificates.faulty_certificates,
+        test_certificates.certified_early,
+        test_certificates.certified_late,
+    )
+    run = run_for(leaderless(0), emptied(1), emptied(2), faulty=faulty)
+    assert [run.hosts(role) for role in roles] == [names(0), (), names(1, 2)]
+
+    planned_earlier = run_for(leaderless(0), emptied(1), emptied(2), faulty=faulty)
+    planned_earlier.approved_steps = {f"test_replace_certificates[{name(1)}]", f"test_issue_certificates[{name(2)}]"}
+    assert [planned_earlier.hosts(role) for role in roles] == [names(0, 1), names(2), ()]
