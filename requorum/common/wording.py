@@ -14,6 +14,12 @@ class Lasting(str):
     __slots__ = ()
 
 
+class WorkLeft(str):
+    """A remark in a run's answer that leaves the operator something to do, although etcd is healthy."""
+
+    __slots__ = ()
+
+
 class Routine(str):
     """A line of evidence that only supports what the members table or the confirmation shows.
 

@@ -22,6 +22,7 @@ from requorum.audit.journal.records import (
 from requorum.audit.journal.tasks import list_inherited_tasks
 from requorum.common.problems import BUG_REPORT
 from requorum.common.text import plural, title_of
+from requorum.common.wording import WorkLeft
 from requorum.etcd.tls.certificates import NO_CERTIFICATES
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import unique
@@ -188,7 +189,8 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         )
         answer = [*count, *awaits, *_remarks(run)]
         if not total.changed:
-            answer += [UNCHANGED if awaits else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
+            has_work = awaits or any(isinstance(line, WorkLeft) for line in answer)
+            answer += [UNCHANGED if has_work else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
     if final is not None and (dangers := hooks_of(run).describe_dangers(final)):
         answer = [*dangers, *(count if code == DONE else answer)]
         result, code = ("failed", FAILED) if code == DONE else (result, code)

@@ -104,6 +104,21 @@ def test_api_server_that_stays_down_fails_once_and_lets_the_recovery_end(kuberne
     assert [outcomes[step] for step in steps] == ["failed", "skipped", "passed"]
 
 
+NO_PROCESS = """
+from functools import partial
+
+stacked = partial(stacked, running=())
+"""
+
+
+def test_rerun_on_healthy_etcd_does_not_hide_that_the_api_server_is_down(kubernetes: Project) -> None:
+    with (kubernetes.folder / "conftest.py").open("a") as file:
+        file.write(API_IS_DOWN + NO_PROCESS)
+    result = kubernetes.run(verdict="healthy")
+    result.assert_output(0, "API server on a is not running")
+    assert "nothing to do" not in flatten(result.output)
+
+
 def test_preconditions_find_a_copy_of_a_manifest(kubernetes: Project) -> None:
     kubernetes.run("--preconditions", verdict="healthy").assert_output(0, "READY")
     result = kubernetes.run("--preconditions", verdict="healthy", faults={"copy": "yes"})

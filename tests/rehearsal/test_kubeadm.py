@@ -239,7 +239,7 @@ def test_node_with_a_new_address(labs: Labs, tmp_path: Path) -> None:
     print(f"The printed commands took effect in {time.monotonic() - began:.0f} s.")
     assert lab.run("cp-0", f"grep -rlwF {old} /etc/kubernetes", check=False).stdout == ""
     assert "kube-system" in kubernetes.kubectl(lab, lab.hosts[0], "get", "namespaces").stdout
-    assert_control_plane(lab, objects)
+    assert_control_plane(lab, objects, hosts=["cp-0"])  # The backup of etcd's old certificates is meant to stay.
 
 
 @pytest.mark.full

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
 from requorum.common import invocation
-from requorum.common.wording import Lasting
+from requorum.common.wording import Lasting, WorkLeft
 from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.facts.host import HostFacts
@@ -109,7 +109,7 @@ class KubernetesPlatform(Platform[Run]):
             elif not run.acts and API not in plane.surveyed(name).running:
                 remarks.append(f"The Kubernetes API server on {name} is not running, although etcd serves.")
         if remarks and not run.acts:
-            remarks.append(f"{invocation.name('checks')} says what to do.")
+            remarks.append(WorkLeft(f"To see what to do, run {invocation.name('checks')}."))
         return remarks
 
     def after_join(self, run: Run, host: str) -> list[Change]:
