@@ -6,7 +6,10 @@ print_host_lock() {
     local line pid started busy=no alive=yes
     # flock would create the file.
     [ -e "$lock_file" ] || exit 0
-    flock -s -n "$lock_file" true || busy=yes
+    # Where flock is not installed, no change can have started.
+    if command -v flock > /dev/null; then
+        flock -s -n "$lock_file" true || busy=yes
+    fi
     line=$(cat "$lock_file") || exit
     read -r _ pid started _ <<< "$line"
     # With an empty ID, /proc/stat would be read.

@@ -55,6 +55,13 @@ def test_reading_the_lock_creates_no_file(remote: Remote, path: Path) -> None:
     assert not path.exists()
 
 
+def test_a_host_without_flock_is_not_busy(remote: Remote, path: Path, tmp_path: Path) -> None:
+    path.parent.mkdir()
+    path.touch()
+    script = f'ln -s "$(command -v cat)" {tmp_path}/cat; PATH={tmp_path}\n{with_lock_path(hostlock.COMMAND, path)}'
+    assert hostlock.parse(remote.run(script).stdout) == FREE
+
+
 def test_a_claimed_lock_identifies_its_run(sshd: Sshd, connect_to: Connect, path: Path) -> None:
     ada, other = connect_to(sshd.host()), connect_to(sshd.host())
     assert take(ada, ADA, FREE, path) == "taken"
