@@ -185,9 +185,11 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
         return self.run.survey.marker.plan if self.run.survey.marker else ""
 
     def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
-        if self.run.work.fenced:
-            return [f"Requorum has fenced {', '.join(self.run.work.fenced)}."]
-        return [f"Run the recovery again once {', '.join(missing)} can run."] if missing else []
+        work = self.run.work
+        reasons = [lines(f"Left out {problem.host}: {problem.summary}", problem.remedy) for problem in work.left_out]
+        if work.fenced:
+            return [*reasons, f"Requorum has fenced {', '.join(work.fenced)}."]
+        return [*reasons, f"Run the recovery again once {', '.join(missing)} can run."] if missing else []
 
     def explain(self, failure: Failure, *, with_log: bool) -> Failure:
         """Exchange the general advice, which is about a host, for advice about pods."""

@@ -13,7 +13,7 @@ from requorum.common import invocation
 from requorum.common.text import plural
 from requorum.common.wording import lines
 from requorum.etcd.snapshot import LATEST
-from requorum.run.description import Description, Item
+from requorum.run.description import REASON, Description, Item
 from requorum.run.diagnosis import RollbackPlan
 from requorum.run.patroni.rules import make_plan
 from requorum.run.roles import REJOINS, REPAIR_ROLE
@@ -128,13 +128,11 @@ class Recovery(Description[StatefulSetRun]):
             left_out = f"{', '.join(work.lost)}."
             readable = [name for name, volume in self.run.volumes.items() if not volume.obstacle]
             stuck = [name for name, replica in survey.replicas.items() if replica.pod and replica.pod.is_stuck]
-            if waiting := [
-                name
-                for name in work.lost
-                if name in readable and name not in (*stuck, *self.run.inventory.decisions.lost)
-            ]:
+            explained = {*stuck, *self.run.inventory.decisions.lost, *(problem.host for problem in work.left_out)}
+            if waiting := [name for name in work.lost if name in readable and name not in explained]:
                 left_out += f" The StatefulSet could run {', '.join(waiting)} only together with a lost pod."
             yield "Left out", left_out
+        yield from ((REASON, f"{problem.host}. {problem.summary}") for problem in work.left_out)
         if fence := describe_fence(survey, work):
             yield "Fence", fence
         if survey.fenced and not work.fenced:

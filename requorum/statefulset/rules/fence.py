@@ -238,6 +238,6 @@ def advise_on_fence(survey: Survey, work: Work) -> str:
 
 def _advise_return(fenced: Sequence[str]) -> str:
     return lines(
-        f"Once the lost volumes are back, this command replaces {', '.join(fenced)} and restores the original spec:",
+        f"Once their volumes can be used, this command replaces {', '.join(fenced)} and restores the original spec:",
         command(invocation.plain("recovery")),
     )

@@ -44,16 +44,25 @@ class Examined:
 
 
 def examine_members(
-    survey: Survey, replicas: Sequence[Replica], decisions: Decisions, inspector: Inspector
+    survey: Survey,
+    replicas: Sequence[Replica],
+    decisions: Decisions,
+    inspector: Inspector,
+    unfit: Collection[str] = (),
 ) -> Examined:
-    """Read the volumes of some members. Raises RefusalError if a cause outside etcd has to be removed first."""
+    """Read the volumes of some members. Raises RefusalError if a cause outside etcd has to be removed first.
+
+    The pods in `unfit` are known to have no data. They stay out like lost ones, so their causes do not matter.
+    """
     refuse_if(check_storage(survey, replicas))
 
     # The pods come first, because no reader can start where a node is unreachable or a claim has no volume.
-    lost = _find_just_fenced(survey, replicas)
+    lost = (*_find_just_fenced(survey, replicas), *unfit)
     failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
     pod_causes = _list_pod_causes(survey, failed)
     lost_volumes = _read_stuck_pods(survey, pod_causes, decisions, inspector)
+    if unfit:
+        lost_volumes |= inspector.volumes([survey.replicas[name] for name in unfit])
     declared_lost = list(filter(Consent(decisions).is_lost, survey.replicas))
     if decisions.survivor in lost_volumes and _is_unschedulable(survey.replicas[decisions.survivor]):
         # `--lost` cannot name the survivor. Its data is kept, and the cluster is recovered without its pod.

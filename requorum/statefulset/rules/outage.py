@@ -2,18 +2,21 @@
 
 Invariant: pods are only started if a majority of the voters has intact data of one history. Raft then has every
 acknowledged write. The other pods are stopped first, because an emptied voter could elect a member that is behind.
+
+A pod without data that cannot be a member does not hold up a rebuild. It is left out, and joins in a later run.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from requorum.common.decisions import Decisions
-from requorum.common.problems import RefusalError, refuse_if
+from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.keyless import find_lacking
+from requorum.etcd.storage.membership import quorum_of
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
@@ -48,10 +51,45 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         request: See `Rebuild.request`.
         name: The name for a new rebuild.
     """
+    left_out: tuple[Problem, ...] = ()
+    while True:
+        unfit = tuple(dict.fromkeys(problem.host for problem in left_out))
+        try:
+            work = _plan_without(unfit, survey, decisions, inspector, request, name)
+            break
+        except RefusalError as refusal:
+            faults = [problem for problem in refusal.problems if _is_fault_of_empty_pod(survey, problem, inspector)]
+            if request or survey.serving:
+                raise  # A restore is for all pods, and a cluster that serves can wait.
+            more = {problem.host for problem in faults} - set(unfit)
+            if not more or len(more) + len(unfit) == len(survey.replicas):
+                raise
+            left_out += tuple(faults)
+    # Only a rebuild keeps an emptied pod from voting, and only a fence keeps several from bootstrapping a cluster.
+    if left_out and (not work.rebuild or len(work.unfenced) >= quorum_of(len(survey.replicas))):
+        raise RefusalError(left_out)
+    return replace(work, left_out=left_out)
+
+
+def _is_fault_of_empty_pod(survey: Survey, problem: Problem, inspector: Inspector) -> bool:
+    """Return whether a problem only keeps one pod from being a member, while its volume is known to have no writes."""
+    replica = survey.replicas.get(problem.host)
+    if replica is None:
+        return False
+    is_stuck = problem.code == "pod-not-started" and replica.pod is not None and replica.pod.is_stuck
+    if not is_stuck and problem.code not in ("volume-full", "data-no-space", "snapshot-no-space"):
+        return False
+    volume = inspector.volumes([replica])[replica.name]  # It has been read already.
+    return volume.listing is not None and not volume.has_writes and not volume.nearby
+
+
+def _plan_without(
+    unfit: Collection[str], survey: Survey, decisions: Decisions, inspector: Inspector, request: str, name: str
+) -> Work:
     # This comes first, because the remedy of the next check replaces the pods, and any emptyDir with them.
     refuse_if(check_storage(survey, survey.replicas.values()))
     refuse_if(check_start_without_quorum(survey))
-    examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector)
+    examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector, unfit)
     volumes = examined.volumes
     refuse_if(check_no_open_data(survey, volumes, decisions))
     discarded = find_discarded(survey, volumes, decisions, inspector, is_restore=request.startswith(PLAIN_RESTORE))

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
@@ -92,6 +93,8 @@ class Work:
     newest_source: str = ""
     """The pod with the newest data among a rebuild's sources."""
     warnings: tuple[str, ...] = ()
+    left_out: tuple[Problem, ...] = ()
+    """Why some pods of `lost` stay out although nobody has declared them lost. They have no data."""
 
     @property
     def replaced(self) -> tuple[str, ...]:

@@ -131,3 +131,16 @@ def test_a_node_that_is_down(deploy, tmp_path):
     assert not etcd.is_serving(2)
     user.run("recover")
     user.assert_recovered()
+
+
+def test_an_emptied_pod_with_a_full_volume_joins_later(deploy, tmp_path):
+    etcd = deploy(volume_mib=300)
+    user = User(etcd, tmp_path)
+    user.scale(0)
+    faults.empty_volume(etcd, 1, 2)
+    faults.fill_volume(etcd, 2)
+    assert "Left out etcd-2" in user.run("recover")
+    assert etcd.read_all(0, "/app/") == user.keys
+    faults.make_room(etcd, 2)
+    user.run("recover")
+    user.assert_recovered()

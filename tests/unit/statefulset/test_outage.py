@@ -87,8 +87,8 @@ def test_a_volume_that_cannot_be_mounted_must_be_declared_lost():
     assert work.rebuild.pods == work.restarted == ("etcd-0", "etcd-1")
 
 
-def test_a_readable_volume_is_salvaged_even_if_it_is_declared_lost():
-    assert work_of(diagnose(STOPPED, TWO_EMPTY, Decisions(lost=("etcd-0",)))).rebuild.sources == ("etcd-0",)
+def test_a_readable_volume_is_not_dropped_because_it_is_declared_lost():
+    assert refusal(diagnose(STOPPED, TWO_EMPTY, Decisions(lost=("etcd-0",))), "member-declared-lost").host == "etcd-0"
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,38 @@ def test_a_readable_volume_is_salvaged_even_if_it_is_declared_lost():
     ],
 )
 def test_a_rebuild_that_could_not_finish_does_not_begin(fields, code):
-    assert refusal(diagnose(STOPPED, {1: EMPTY, 2: Volume(listing(**fields))}), code).host == "etcd-2"
+    holder = replace(volume(0), listing=listing(**fields))
+    assert refusal(diagnose(STOPPED, TWO_EMPTY | {0: holder}), code).host == "etcd-0"
+
+
+TOO_SMALL = Volume(listing(room=Room(1 << 20)))
+STUCK = survey(absent(0), absent(1), absent(2, pod=pod(2, waiting="ContainerCreating")))
+
+
+@pytest.mark.parametrize(
+    ("cluster", "unfit", "code"),
+    [
+        (STOPPED, TOO_SMALL, "data-no-space"),
+        (STOPPED, Volume(listing(work_room=Room(1 << 20))), "snapshot-no-space"),
+        (STUCK, EMPTY, "pod-not-started"),
+    ],
+)
+def test_a_pod_without_data_does_not_hold_up_a_rebuild(cluster, unfit, code):
+    work = work_of(diagnose(cluster, {1: EMPTY, 2: unfit}))
+    assert [(problem.code, problem.host) for problem in work.left_out] == [(code, "etcd-2")]
+    assert (work.rebuild.pods, work.fenced, work.unread) == (("etcd-0", "etcd-1"), ("etcd-2",), ())
+
+
+def test_a_pod_is_left_out_only_if_it_has_no_writes_and_cannot_vote():
+    refusal(diagnose(STUCK, {1: EMPTY}), "pod-not-started")
+    refusal(diagnose(STOPPED, {2: TOO_SMALL}), "data-no-space")  # The others would only be started.
+    refusal(diagnose(STOPPED, {1: EMPTY, 2: TOO_SMALL}, request="restore of ab"), "data-no-space")
+
+
+def test_pods_that_could_bootstrap_a_cluster_are_left_out_only_behind_a_fence():
+    volumes = {0: TOO_SMALL, 1: TOO_SMALL}
+    assert work_of(diagnose(replace(STOPPED, has_ordinals=True), volumes)).fenced == ("etcd-0", "etcd-1")
+    refusal(diagnose(replace(STOPPED, has_ordinals=False), volumes), "data-no-space")
 
 
 @pytest.mark.parametrize(
@@ -207,7 +238,8 @@ def test_a_restore_needs_a_volume():
 @pytest.mark.parametrize(("staged", "fits"), [(0, False), (1, True)])
 def test_the_files_of_an_interrupted_restore_count_as_free_space(staged, fits):
     almost = Room(COMPLETE.size + 2 * SEGMENT - 1)
-    assert diagnose(STOPPED, {1: EMPTY, 2: Volume(listing(room=almost, staged=staged))}).may_continue == fits
+    holder = replace(volume(0), listing=listing(room=almost, staged=staged))
+    assert diagnose(STOPPED, TWO_EMPTY | {0: holder}).may_continue == fits
 
 
 def test_a_lossy_restore_first_offers_to_keep_the_data():
