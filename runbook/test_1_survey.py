@@ -88,8 +88,9 @@ def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     ):
         require(uncorrected(cluster.run, check_can_be_member(host, cluster, authority)))
     note_each(authority.notes(host.etcd))
-    with precondition("the host and the members that it joins can reach each other's peer port"):
-        require(check_peer_ports(host, cluster))
+    if cluster.is_outage_assumed or host.name not in cluster.run.hosts(Role.PREPARED_LATE):  # Otherwise step 49.2 does.
+        with precondition("the host and the members that it joins can reach each other's peer port"):
+            require(check_peer_ports(host, cluster))
 
 
 # The details of the steps above

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from pathlib import PurePosixPath
 
 from requorum.api import (
     ACTS,
@@ -13,11 +12,12 @@ from requorum.api import (
     Cluster,
     Executor,
     Host,
-    Problem,
     Role,
+    Roles,
     action,
     check_copy_complete,
     check_copy_intact,
+    check_copy_owner,
     check_image_version,
     check_quorum_still_lost,
     copy_data,
@@ -31,9 +31,16 @@ from requorum.api import (
     read_revision,
     record_backup,
     require,
+    role,
     save_log,
     step,
 )
+
+
+@role
+def prepared_early(roles: Roles) -> set[str]:
+    """Select the affected hosts, except those without data that are only fenced before the forced start."""
+    return set(roles.hosts(Role.AFFECTED)) - set(roles.hosts(Role.PREPARED_LATE))
 
 
 @step(
@@ -56,7 +63,7 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
             verify_version(host, cluster)
 
 
-@step(21, "Back up the configuration", on=Role.AFFECTED, when=ACTS, parallel=True, needs_login=False)
+@step(21, "Back up the configuration", on=prepared_early, when=ACTS, parallel=True, needs_login=False)
 def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
     """Each member has its own settings and certificates. Copy all of them, and fetch the copy to the control node."""
     backup = cluster.backup.configuration
@@ -140,15 +147,6 @@ def needs_version_check(host: Host, cluster: Cluster) -> bool:
     if host.name == diagnosis.survivor or host.name in cluster.run.hosts(Role.RESTORED):
         return unconfirmed or host.facts.machine.tools_assumed
     return host.name in diagnosis.joiners and (unconfirmed or cluster.survivor.surveyed.version_unconfirmed)
-
-
-def check_copy_owner(host: Host, backup: PurePosixPath) -> list[Problem]:
-    """Return a problem if the copied configuration is another member's."""
-    owner = host.etcd.conf_in(backup).name
-    if owner == host.facts.conf.name:
-        return []
-    remedy = f"If several hosts share the backup directory, give each its own (`backup.directory`).\n{discard_advice(backup)}"
-    return [Problem("backup-of-other-member", host.name, f"{backup} contains the configuration of {owner}.", remedy)]
 
 
 def newest_revision(host: Host, cluster: Cluster) -> float:

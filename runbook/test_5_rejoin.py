@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
+    COPY_ADVICE,
     FROM_SURVIVOR,
+    LOST,
     Authority,
     ClientHost,
     Cluster,
@@ -14,13 +16,20 @@ from requorum.api import (
     Host,
     Learner,
     Role,
+    Roles,
     action,
+    check_copy_intact,
+    check_copy_owner,
+    check_reaches_peer,
     force_copy_again,
     operations,
     postcondition,
     precondition,
+    record_backup,
     require,
+    role,
     roll_back_join,
+    save_log,
     seconds_to_load,
     showing_catch_up,
     step,
@@ -34,6 +43,27 @@ JOIN_ADVICE = (
     "Correct the fault on the host (see docs/guides/outage.md), then rerun.\n"
     "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
 )
+
+
+@role
+def late_joiners(roles: Roles) -> set[str]:
+    """Select the joiners without data that were only fenced before the forced start."""
+    return set(roles.hosts(Role.JOINERS)) & set(roles.hosts(Role.PREPARED_LATE))
+
+
+@step(49.2, "Back up the joining host's configuration", on=late_joiners, when=LOST, parallel=True)
+def test_back_up_joiner(host: Host, cluster: Cluster) -> None:
+    """As steps 13 and 21, for a host without data. Only its join needs this, so the cluster accepts writes first."""
+    backup = cluster.backup.configuration
+    with precondition("the host and the survivor can reach each other's peer port"):
+        require(check_reaches_peer(host.etcd, cluster.survivor) + check_reaches_peer(cluster.survivor, host.etcd))
+    with action("copy the configuration and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+        executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
+        save_log(executor, host.facts, cluster, "before")
+    with postcondition("the copy is intact and belongs to this member"):
+        require(check_copy_intact(host, backup))
+        require(check_copy_owner(host, backup))
+        record_backup(backup, cluster.backup.fetched_copy(host.name, "config"), "the configuration as surveyed")
 
 
 @step(50, "Move the old data aside", on=Role.NEW_MEMBERS, when=ACTS, parallel=True)

@@ -70,6 +70,7 @@ from requorum.hosts.launchers.scripts.checks import check_launcher_scripts, try_
 from requorum.hosts.plugin.backups import (
     COPY_ADVICE,
     check_copy_intact,
+    check_copy_owner,
     copy_data,
     read_revision,
     record_snapshot,

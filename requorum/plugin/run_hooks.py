@@ -10,6 +10,7 @@ import pytest
 from requorum.plugin.deployments import RUN_HOOKS
 from requorum.plugin.output.screen import Write
 from requorum.plugin.steps.definition import Step
+from requorum.plugin.steps.failure import Failure
 from requorum.run.base_run import BaseRun
 from requorum.run.description import Item
 from requorum.run.diagnosis import Diagnosis
@@ -30,6 +31,10 @@ class RunHooks:
 
     def prepare_step(self, step: Step, host: str) -> str:
         """Bring the run up to date before a step. Return why the step does not apply to its host, if that is so."""
+        return ""
+
+    def postpone(self, step: Step, host: str, failure: Failure) -> str:
+        """Leave the work of a failed step for a later run, and return the reason. Return nothing if the failure stands."""
         return ""
 
     def prepare_site_test(self, host: str) -> str:

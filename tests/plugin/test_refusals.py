@@ -67,7 +67,7 @@ def host(request, target):
 REFUSALS = [
     ("two hosts unreachable", (), "It is unreachable", f"--lost {name(1)} --lost {name(2)}"),
     ("blocked port", (), "Open the peer port", ""),
-    ("no backup space", (), "Free at least 2.0 MB", ""),
+    ("no backup space", (), "Free at least 140 MB", ""),
     ("outside cause", (), "is masked", ""),
     ("damaged data", (), "rerun with `--fence`", f"--survivor {name(1)}"),
     ("loss to accept", ("--survivor", name(0), "--lost", name(2)), "Only one history can be kept", "--accept-loss"),

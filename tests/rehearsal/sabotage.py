@@ -77,7 +77,7 @@ FULL = ("disk-full", "reports-full")
 DISK_MIB = 1024
 _REPORTS_DISK_MIB = 64
 
-FETCHING = ("test_back_up_configuration", "test_finish_fetches")
+FETCHING = ("test_back_up_configuration", "test_back_up_joiner", "test_finish_fetches")
 """The steps whose last change fetches a file to the control node."""
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, checksums, masters
+from lab import Lab, masters
 from lab.spec import ON_MASTERS
 from requorum.common.parsing.urls import HIDDEN
 from tests.ansible_core import Ansible, assert_left
@@ -276,13 +276,16 @@ def test_pending_group_edit_is_found_later(lab3: Lab, tmp_path: Path) -> None:
     ],
     ids=["ini", "yaml", "other-names"],
 )
-def test_bad_ansible_inventory_is_refused(lab3: Lab, tmp_path: Path, name: str, content: bytes, says: str) -> None:
+def test_bad_ansible_inventory_is_left_undone(lab3: Lab, tmp_path: Path, name: str, content: bytes, says: str) -> None:
     good = INI if name == "hosts" else YAML
     inventories = Inventories(lab3, tmp_path, name, good)
+    original = inventories.ansible.read_bytes()
     inventories.ansible.write_bytes(content)
-    broken(lab3, LOST, "destroyed")
-    before = lab3.checksums()
+    writes = broken(lab3, LOST, "destroyed")
     done = run(lab3, inventory=inventories.requorum)
-    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=[says, "Nothing was changed."])
-    assert checksums.changes(before, lab3.checksums()) == []
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[says, "Left undone on the control node"])
+    assert_cluster_complete(lab3, writes)
     assert inventories.ansible.read_bytes() == content
+    inventories.ansible.write_bytes(original)
+    assert_outcome(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
+    assert left_behind(lab3) == []

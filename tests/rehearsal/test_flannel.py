@@ -213,25 +213,26 @@ def test_resumed_run_restarts_every_flanneld(flannel3: Lab, point: str, how: str
     assert not set(started) & set(now), "every flanneld must have been restarted"
 
 
-@pytest.mark.parametrize(
-    ("line", "verdict", "says"),
-    [
-        ('FLANNEL_ETCD_ENDPOINTS="https://etcd-0', "", f"{flannel.CONF}, line 2: expected a closing"),
-        pytest.param(
-            "FLANNEL_ETCD_ENDPOINTS=https://vip.example.com:2379",
-            "lost",
-            f"{flannel.CONF}, line 2, lists https://vip.example.com:2379, which is not a host of the inventory",
-            marks=pytest.mark.full,
-        ),
-    ],
-    ids=["malformed", "unknown-endpoint"],
-)
-def test_bad_flannel_config_is_refused(flannel3: Lab, line: str, verdict: str, says: str) -> None:
-    """A malformed file fails the survey, before there is a verdict. An unknown endpoint is refused by step 17."""
+def test_malformed_flannel_config_is_refused(flannel3: Lab) -> None:
+    """It fails the survey, before there is a verdict."""
     lab = flannel3
     broken(lab, lost_hosts(lab), "destroyed")
-    lab.run(lab.hosts[0], f"cat > {flannel.CONF}", stdin=f"# mine\n{line}\n")
-    refused(lab, verdict, [says, lab.hosts[0].name])
+    lab.run(lab.hosts[0], f"cat > {flannel.CONF}", stdin='# mine\nFLANNEL_ETCD_ENDPOINTS="https://etcd-0\n')
+    refused(lab, "", [f"{flannel.CONF}, line 2: expected a closing", lab.hosts[0].name])
+
+
+@pytest.mark.full
+def test_unknown_flannel_endpoint_is_left_undone(flannel3: Lab) -> None:
+    lab, host = flannel3, flannel3.hosts[0]
+    writes = broken(lab, lost_hosts(lab), "destroyed")
+    line = "FLANNEL_ETCD_ENDPOINTS=https://vip.example.com:2379"
+    lab.run(host, f"cp {flannel.CONF} /root/flanneld && cat > {flannel.CONF}", stdin=f"{line}\n")
+    says = ["Left undone on", "lists https://vip.example.com:2379, which is not a host of the inventory"]
+    assert_outcome(run(lab), exit=1, outcome="failed", verdict="lost", says=says)
+    assert_cluster_complete(lab, writes)
+    lab.run(host, f"cp /root/flanneld {flannel.CONF}")
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="unfinished")
+    assert left_behind(lab) == []
 
 
 @pytest.mark.full

@@ -148,9 +148,9 @@ def test_hosts_that_cannot_join_are_left_out_until_they_are_corrected(lab3: Lab)
     lab3.run("etcd-1", "mv /usr/bin/etcd /root/ && systemctl mask etcd")
     take_port(lab3, "etcd-2", 2380)
     says = ["etcd is not installed", "Another process listens on port 2380"]
-    refused(lab3, "lost", ["etcd.service is masked"])  # Its fence would not be loaded.
+    leaves_out(lab3, writes, LOST, [*says, "etcd.service is masked"])
     lab3.run("etcd-1", "systemctl unmask etcd")
-    leaves_out(lab3, writes, LOST, says)
+    assert "Assertion failed" in lab3.run("etcd-1", "systemctl start etcd 2>&1", check=False).stdout
     refused(lab3, "unfinished", says)
     lab3.run("etcd-1", "mv /root/etcd /usr/bin/")
     leaves_out(lab3, writes, ["etcd-2"], says[-1:], verdict="unfinished")

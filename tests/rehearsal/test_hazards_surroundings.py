@@ -20,6 +20,7 @@ from tests.rehearsal.hazards import (
     LOST,
     assert_preconditions_pass,
     firewall,
+    joins_later,
     leaves_out,
     put,
     put_other_etcd,
@@ -30,8 +31,9 @@ from tests.rehearsal.hazards import (
     stop,
     write_conf,
 )
+from tests.rehearsal.meetings import remove_firewall
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
-from tests.rehearsal.runbook_runs import assert_outcome, broken, left_behind, run
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
 from tests.rehearsal.surroundings import fingerprint, known_as, marker_text, user_with, with_hosts
 
 FULL = pytest.mark.full
@@ -236,14 +238,18 @@ def test_version_comes_from_the_binary_of_the_unit(lost: Lab) -> None:
         pytest.param("etcd-2", "drop", marks=FULL),
     ],
 )
-def test_firewall_between_peers_is_refused(lost: Lab, behind: str, verdict: str) -> None:
-    """SSH works, but port 2380 is blocked."""
+def test_joiner_behind_a_firewall_is_left_out(lost: Lab, writes: list[Write], behind: str, verdict: str) -> None:
+    """SSH works, but port 2380 is blocked. That shows only once the cluster accepts writes."""
     firewall(lost, behind, verdict)
-    other = {"etcd-0": "etcd-1", "etcd-2": "etcd-0"}[behind]
     url = f"{lost.host(behind).address}:2380 ({lost.host(behind).name})"
-    refused(
-        lost, "lost", [f"{lost.host(other).name}: {url} cannot be reached from this host", "Open the peer port (2380"]
-    )
+    left_out = ["etcd-1", "etcd-2"] if behind == "etcd-0" else ["etcd-2"]
+    done = run(lost)
+    says = [f"{url} cannot be reached from this host", "Open the peer port (2380"]
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert done.summary["missing"] == [lost.host(host).name for host in left_out]
+    assert_cluster_complete(lost, writes, [host for host in lost.hosts if host.short not in left_out])
+    remove_firewall(lost, behind)
+    joins_later(lost, writes)
 
 
 @pytest.mark.full
@@ -313,7 +319,7 @@ def test_unwritable_path_is_refused(lost: Lab, script: str, place: str) -> None:
 
 
 @pytest.mark.full
-def test_backup_directory_linked_into_the_data_is_refused(lost: Lab) -> None:
+def test_joiner_whose_backup_directory_is_linked_into_the_data_is_left_out(lost: Lab, writes: list[Write]) -> None:
     """The inventory does not show the link. Step 50 would move the backup aside together with the data."""
     lost.run("etcd-1", "rmdir /backup && mkdir /var/lib/etcd/safe && ln -s /var/lib/etcd/safe /backup")
     says = [
@@ -321,7 +327,7 @@ def test_backup_directory_linked_into_the_data_is_refused(lost: Lab) -> None:
         "The backup directory /backup is inside /var/lib/etcd",
         "Set another `backup.directory`",
     ]
-    refused(lost, "lost", says)
+    leaves_out(lost, writes, ["etcd-1"], says)
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ import pytest
 from lab import Lab, checksums, masters
 from lab.parallel import in_parallel
 from lab.spec import Host
+from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.openshift_masters import (
     LIST_STATE_FILES,
     assert_masters_serve,
@@ -103,22 +104,25 @@ def test_masters_with_short_host_names_recover(colocated: Lab) -> None:
 
 
 @pytest.mark.full
-def test_api_certificate_for_another_name_is_refused(colocated: Lab) -> None:
-    """Refuse before any change. Otherwise oc would first reject the certificate after the forced start."""
+def test_master_with_a_certificate_for_another_name_is_restarted_by_a_later_run(colocated: Lab) -> None:
+    """oc could not verify its API server. That does not keep etcd down."""
     lab, lost = colocated, lost_hosts(colocated)
-    broken(lab, lost, "destroyed")
+    writes = broken(lab, lost, "destroyed")
     lab.run(
         lab.hosts[0],
-        "cd /etc/origin/master && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other.example.com -days 9 "
+        "cd /etc/origin/master && cp master.server.* /root/ && "
+        "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other.example.com -days 9 "
         "-keyout master.server.key -out master.server.crt 2>/dev/null",
     )
-    before = lab.checksums()
-    done = run(lab)
-    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=[
-        f"[master-certificate-names] {lab.hosts[0].name}", "is for other.example.com",
-        f"none of this host's names ({lab.hosts[0].name}, {lab.hosts[0].address}", "Nothing was changed.",
+    assert_outcome(run(lab), exit=1, outcome="failed", verdict="lost", says=[
+        f"Left undone on {lab.hosts[0].short}", "is for other.example.com",
+        f"none of this host's names ({lab.hosts[0].name}, {lab.hosts[0].address}",
     ])  # fmt: skip
-    assert checksums.changes(before, lab.checksums()) == []
+    assert_cluster_complete(lab, writes)
+    lab.run(lab.hosts[0], "cp /root/master.server.* /etc/origin/master/")
+    done = run(lab)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
+    assert f"test_restart_api[{lab.hosts[0].name}]" in {change.step for change in changes(done)}
 
 
 def add_master_lease(lab: Lab, address: str) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import LOST, empty, recovers, refused
+from tests.rehearsal.hazards import LOST, empty, recovers
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
 from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, enable_auth, with_auth
 from tests.rehearsal.restores import assert_succeeded, back_up
@@ -38,7 +38,7 @@ def test_recovery_with_new_disks_and_without_optional_programs(labs: Labs) -> No
     mount_new_disk(lab, "etcd-1", lab.record.spec.data_dir)
     mount_new_disk(lab, "etcd-2", "/srv/fast", "mode=700,size=32m")
     lab.run("etcd-2", "echo ETCD_WAL_DIR=/srv/fast/wal >> /etc/etcd/etcd.conf && touch /srv/fast/unrelated")
-    refused(lab, "lost", ["not installed: tar"])
+    assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost", says=["not installed: tar", "Left out:"])
 
     lab.run("etcd-1", "mv /root/tar /usr/bin/ && sed -i 's/^etcd:/renamed:/' /etc/passwd")
     says = ["who does not exist", "cannot enter /srv/fast", "cannot write to /srv/fast", "for a new WAL", "Left out:"]

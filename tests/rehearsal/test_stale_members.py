@@ -104,8 +104,8 @@ STILL_LOST = "quorum is still lost, and the survivor is still the best choice"
 
 
 @pytest.mark.full
-def test_during_the_first_stage(lab3: Lab, tmp_path: Path) -> None:
-    """One host was wiped, so step 13 inspects it. Without such a host, stage 1 has no remote read to pause at."""
+def test_before_the_first_backup(lab3: Lab, tmp_path: Path) -> None:
+    """One host was wiped. The other comes back just as the first marker is written."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     emptied, back = LOST
     lab3.boot(emptied, wipe=True)
@@ -114,7 +114,7 @@ def test_during_the_first_stage(lab3: Lab, tmp_path: Path) -> None:
         lab3.boot(back)
         lab3.wait_healthy([SURVIVOR, back])
 
-    at = f"test_can_join[{emptied}.example.com] read 1"
+    at = f"test_write_marker[{SURVIVOR}.example.com] change 1"
     done = run_with_pause(lab3, at, boot, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, STILL_LOST)
     again = run(lab3, inventory=inventory)

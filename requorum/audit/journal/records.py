@@ -14,7 +14,7 @@ from requorum.common.rescued import Rescued
 Phase = Literal["precondition", "action", "postcondition"]
 StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
-NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task"]
+NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task", "postponed"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
 MemberState = Literal[
     "serving",
@@ -517,6 +517,8 @@ class Noted:
     """What the note means to code; nothing depends on `text`."""
     is_lasting: bool = False
     """Its step cannot tell whether this manual task is done, so every later run of the recovery lists it."""
+    subject: str = ""
+    """The work that a note with the topic `postponed` leaves for a later run."""
 
 
 @dataclass(frozen=True)

@@ -131,6 +131,7 @@ class ReloadUnits(ScriptChange):
     """Reload systemd until it lists a drop-in, or no longer lists it.
 
     NeedDaemonReload is not enough: systemd 252 reports `no` for a drop-in in a newly created directory.
+    A masked unit may list no drop-ins. It cannot start until a reload has read them.
     """
 
     drop_in: str
@@ -141,8 +142,9 @@ class ReloadUnits(ScriptChange):
 
     def test(self) -> str:
         unit = PurePosixPath(self.drop_in).parent.name.removesuffix(".d")
-        return f"""shown=$(systemctl show {unit} -p DropInPaths -p NeedDaemonReload)
+        return f"""shown=$(systemctl show {unit} -p DropInPaths -p NeedDaemonReload -p LoadState)
 shown=" ${{shown//[=$'\\n']/ }} "
+[[ $shown == *' LoadState masked '* ]] ||
 [[ $shown == *' NeedDaemonReload no '* && $shown {"==" if self.present else "!="} *{quote(f" {self.drop_in} ")}* ]]"""
 
     def act(self) -> str:

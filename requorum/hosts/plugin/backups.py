@@ -38,6 +38,15 @@ def check_copy_intact(host: Host, backup: PurePosixPath) -> list[Problem]:
     return [Problem("backup-damaged", host.name, summary, discard_advice(backup))]
 
 
+def check_copy_owner(host: Host, backup: PurePosixPath) -> list[Problem]:
+    """Return a problem if the copied configuration is another member's."""
+    owner = host.etcd.conf_in(backup).name
+    if owner == host.facts.conf.name:
+        return []
+    remedy = f"If several hosts share the backup directory, give each its own (`backup.directory`).\n{discard_advice(backup)}"
+    return [Problem("backup-of-other-member", host.name, f"{backup} contains the configuration of {owner}.", remedy)]
+
+
 def read_revision(host: Host, cluster: Cluster, database: PurePosixPath) -> int:
     """Return the revision of a copied database, and add a note if etcd's own tool could not read it."""
     revision, remark = verified_revision(cluster, host.etcd, database)

@@ -21,6 +21,7 @@ from _pytest.python import importtestmodule
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Record
 from requorum.common.threads import start_daemon
+from requorum.hosts.plugin.postponing import find_subject
 from requorum.hosts.plugin.targets import targets
 from requorum.hosts.recovery.run import Run
 from requorum.plugin import options
@@ -43,14 +44,16 @@ class _Notebook(Journal):
 
 
 def run_early_steps(config: pytest.Config, run: Run) -> bool:
-    """Run the leading read-only steps until one fails, and return whether none did."""
+    """Run the leading read-only steps until one refuses the run, and return whether none did."""
     results, began = run.local_state.put(EarlyResults()), time.monotonic()
     with suppress(Exception, pytest.skip.Exception):  # Such a step has no result, so pytest runs it and reports why.
         for function, hosts in _leading_steps(config, run):
             pending = {host: start_daemon(_run_step, run, function, host) for host in hosts}
             results.update({f"{function.__name__}[{host}]": one.result() for host, one in pending.items()})
-            if any(failure for _, failure in results.values()):
-                return False
+            for host, result in pending.items():
+                _, failure = result.result()
+                if failure and not find_subject(run, getattr(function, ATTRIBUTE), host, failure):
+                    return False
     run.surveyed_at += time.monotonic() - began  # These steps have never counted towards the age of the survey.
     return True
 

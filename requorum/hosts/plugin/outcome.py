@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common import invocation
+from requorum.hosts.diagnosis.verdict.members import may_join
+from requorum.hosts.diagnosis.verdict.postponed import FENCE, JOIN, Postponed, left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.discovery.questions import advise_completion
@@ -13,9 +15,12 @@ from requorum.hosts.recovery.run import Run
 from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN
-from requorum.plugin.output.layout import sentence
+from requorum.plugin.output.layout import sentence, unique
 from requorum.run.diagnosis import Diagnosis
+from requorum.run.roles import CONTROL_NODE
 from requorum.run.unknown import UnreachableHost
+
+_THEN_RERUN = "Then run the same command again."
 
 
 def describe_unfenced(run: Run, final: HostDiagnosis) -> list[str]:
@@ -27,24 +32,53 @@ def describe_unfenced(run: Run, final: HostDiagnosis) -> list[str]:
     return [f"Back with old data and NOT FENCED: {short_names(late, run)}.", *advice]
 
 
+def describe_undone(run: Run) -> list[str]:
+    """Return the postponed work that keeps the recovery from being finished, and the hosts that are left out."""
+    lines = []
+    for work in run.current_diagnosis.plan(Postponed).beside_etcd:
+        place = "the control node" if work.host == CONTROL_NODE else short_names([work.host], run)
+        lines.append(f"Left undone on {place}: {work.reason}")
+    return [*lines, *_describe_left_out(run), _THEN_RERUN] if lines else []
+
+
+def _describe_left_out(run: Run) -> list[str]:
+    diagnosis = run.current_diagnosis
+    postponed = diagnosis.plan(Postponed)
+    hosts_by_reason: dict[str, list[str]] = {}
+    for problem in diagnosis.left_out:
+        hosts_by_reason.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
+    # Once a host has a known fault, the further steps that fail there would only repeat it.
+    explained = {problem.host for problem in diagnosis.left_out}
+    for work in postponed.work:
+        if work.subject in (JOIN, FENCE) and work.host not in explained:
+            explained.add(work.host)
+            hosts_by_reason.setdefault(work.reason, []).append(work.host)
+    lines = []
+    for reason, names in hosts_by_reason.items():
+        if joiners := [name for name in names if may_join(run.inventory, name)]:
+            lines.append(f"Left out {short_names(joiners, run)}: {reason}")
+    if unfenced := unique(postponed.hosts(FENCE)):
+        lines.append(f"etcd is stopped but NOT FENCED on {short_names(unfenced, run)}. Do not start it there by hand.")
+    return lines
+
+
 def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list[str]:
     """Return what the missing members and the unreachable client-only hosts are waiting for."""
     if back := [name for name in missing if name in final.joiners]:
         return [f"{short_names(back, run)} {_is_or_are(back)} back. {RERUN}"]
     rejoin = run.inventory.etcd.rejoin
     excluded = [name for name in missing if rejoin is not None and name not in rejoin]
-    explained, reasons = set(excluded), dict[str, list[str]]()
-    for problem in run.current_diagnosis.left_out:
-        explained.add(problem.host)
-        reasons.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
-    lines, away = [f"Left out {short_names(names, run)}: {reason}" for reason, names in reasons.items()], []
-    lines += ["Then run the same command again."] if reasons else []
+    explained = {*excluded, *(name for name in left_out_hosts(run.current_diagnosis) if may_join(run.inventory, name))}
+    lines = _describe_left_out(run)
+    if lines:
+        lines.append(_THEN_RERUN)
+    away = []
     emptied = []
     lost = list(filter(run.inventory.consent.keeps_stopped, missing))
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
         again = "the command without `--lost`" if name in lost else "the same command again"
-        if name in lost and name in run.reached:
+        if name in lost and name in run.reached and name not in run.current_diagnosis.plan(Postponed).hosts(FENCE):
             lines.append(
                 f"{short_names([name], run)} is declared lost and stays fenced. "
                 f"If it is retired, remove it from the inventory. To let it join, run {again}."

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import cast
 
 import pytest
 
+from requorum.audit.journal.file import JournalError
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
 from requorum.hosts.plugin import early_steps as early
-from requorum.hosts.plugin import outcome, steps, survey
+from requorum.hosts.plugin import outcome, postponing, steps, survey
 from requorum.hosts.plugin.fetching import finish_fetching
 from requorum.hosts.plugin.readiness import ReadinessRunner
 from requorum.hosts.procedures.registry import Procedures
@@ -24,6 +26,7 @@ from requorum.hosts.survey.describe import describe_commands
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import RunHooks
 from requorum.plugin.steps.definition import Step
+from requorum.plugin.steps.failure import Failure
 from requorum.run.description import Item
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.unknown import UnreachableHost
@@ -46,7 +49,12 @@ class HostRunHooks(RunHooks):
 
     def prepare_step(self, step: Step, host: str) -> str:
         add_learned_joiners(self._run, step.number)
-        return "The host is left out." if host in find_late_hosts(self._run, step.number, step.on) else ""
+        if host in find_late_hosts(self._run, step.number, step.on):
+            return postponing.LEFT_OUT
+        return postponing.find_reason_to_skip(self._run, step, host)
+
+    def postpone(self, step: Step, host: str, failure: Failure) -> str:
+        return postponing.postpone(self._run, step, host, failure)
 
     def prepare_site_test(self, host: str) -> str:
         add_learned_joiners(self._run)
@@ -58,6 +66,8 @@ class HostRunHooks(RunHooks):
         return ""
 
     def end_steps(self, write: Write) -> None:
+        with suppress(JournalError):  # The end of the run reports it.
+            postponing.catch_up(self._run)
         if background := self._run.resources.get(Background):
             background.close()
         if fetching := self._run.resources.by_type.pop(BackgroundFetch, None):
@@ -106,4 +116,4 @@ class HostRunHooks(RunHooks):
         return f"\n{reason}, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
 
     def describe_dangers(self, final: Diagnosis) -> list[str]:
-        return outcome.describe_unfenced(self._run, cast(HostDiagnosis, final))
+        return [*outcome.describe_unfenced(self._run, cast(HostDiagnosis, final)), *outcome.describe_undone(self._run)]

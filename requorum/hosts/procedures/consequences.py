@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from requorum.common import invocation
 from requorum.etcd.bump import Bump
 from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
+from requorum.hosts.diagnosis.verdict.dataless import is_fence_unwritable
+from requorum.hosts.diagnosis.verdict.postponed import left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, emptied_hosts, hosts_without_member
@@ -86,7 +88,12 @@ def _other_cluster(diagnosis: HostDiagnosis) -> Iterator[Item]:
 
 def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
+    to_stop = [
+        name for name in to_fence if name in left_out_hosts(diagnosis) and is_fence_unwritable(run.reached[name])
+    ]
+    to_fence = [name for name in to_fence if name not in to_stop]
     yield from about(to_fence, "Fence", FENCE_NOTICE)
+    yield from about(to_stop, "No fence", "etcd will only be stopped there. It has too few peers to form a cluster.")
     if not to_fence and not emptied_hosts(run.survey):
         yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
     yield from about(

@@ -11,33 +11,47 @@ from dataclasses import replace
 
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.preflight.capacity import check_quota
-from requorum.hosts.diagnosis.preflight.hosts import check_binaries, check_joinable, check_storage, foreign_ports
-from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, port_conflicts
+from requorum.hosts.diagnosis.preflight.hosts import (
+    check_binaries,
+    check_host,
+    check_joinable,
+    check_storage,
+    foreign_ports,
+)
+from requorum.hosts.diagnosis.preflight.start_failures import port_conflicts
+from requorum.hosts.diagnosis.verdict.dataless import can_stay_unfenced, is_dataless, is_fence_unwritable
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.registry import Authority, uncorrected
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
 
+_HOST_FAULTS = frozenset({
+    "backup-inside-data", "backup-no-space", "config-not-editable", "data-no-space", "etcd-missing", "etcdctl-lacks-v2",
+    "etcdctl-missing", "etcd-version-unsupported", "path-not-writable", "programs-missing",
+})  # fmt: skip
+"""The problems of `check_host` that a host without data can keep while the others recover."""
+
 
 def leave_out_unfit(run: Run, found: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]) -> HostDiagnosis:
     """Return a diagnosis without the joiners that have obstacles, or a refusal if nothing is gained without them."""
-    if not found.joiners or found.restore or found.rollback or found.verdict is Verdict.UNDELETE:
+    if not (found.joiners or found.others) or found.restore or found.rollback or found.verdict is Verdict.UNDELETE:
         return found
     view = run.with_diagnosis(found)
     surveyed = uncorrected(view, [problem for name in found.joiners for problem in find_obstacles(view, name)])
     known = [problem for problem in found.problems if problem.host in found.joiners and not problem.decisions]
     obstacles = tuple(dict.fromkeys((*known, *surveyed)))
-    if not (unfit := {problem.host for problem in obstacles}):
+    faults = uncorrected(view, _find_host_faults(view))
+    if not (unfit := {problem.host for problem in (*obstacles, *faults)}):
         return found
     without = decide_again(run.without_joiners(unfit))
     if without.acts and unfit <= set(without.others) and _is_worthwhile(view, without, unfit):
-        return replace(without, left_out=obstacles)
-    return found.refused(obstacles) if found.may_continue else found
+        return replace(without, left_out=tuple(dict.fromkeys((*obstacles, *faults))))
+    return found.refused(obstacles) if found.may_continue else found  # The steps report the faults.
 
 
 def find_obstacles(run: Run, name: str) -> Iterator[Problem]:
-    """Yield what the survey shows to prevent a join. What also prevents a fence or a backup is for `check_host`."""
+    """Yield what the survey shows to prevent a join. `_find_host_faults` adds what prevents any change."""
     facts, authority, etcd = run.reached[name], Authority(run), EtcdMember(run, name)
     survivor = authority.as_renewed(EtcdMember(run, run.current_diagnosis.survivor))
     keeps_data = facts.has_data and name not in run.current_diagnosis.others
@@ -53,10 +67,23 @@ def find_obstacles(run: Run, name: str) -> Iterator[Problem]:
         yield from port_conflicts(facts)
 
 
+def _find_host_faults(run: Run) -> list[Problem]:
+    """Return what prevents changes on the hosts without data, but neither hides data nor defeats a fence."""
+    backup = run.inventory.backup
+    faults = []
+    for facts in run.reached.values():
+        if is_dataless(run.current_diagnosis, facts):
+            problems = check_host(facts, backup.directory, fetches=bool(backup.fetch))
+            faults += [problem for problem in problems if problem.code in _HOST_FAULTS]
+    return faults
+
+
 def _is_worthwhile(run: Run, without: HostDiagnosis, unfit: set[str]) -> bool:
-    """Return whether the run can fence these hosts, and does more than take them out of a cluster that serves."""
-    hosts = [run.reached[name] for name in unfit]  # systemd does not load the fence of a masked unit.
-    if any(check_not_masked(f) or f.machine.backup_room.is_full for f in hosts):
+    """Return whether the run can keep these hosts stopped, and does more than take them out of a cluster that serves."""
+    hosts = [run.reached[name] for name in unfit]
+    if any(facts.machine.backup_room.is_full and not is_dataless(without, facts) for facts in hosts):
+        return False  # Its data could not be backed up.
+    if not can_stay_unfenced([facts.name for facts in hosts if is_fence_unwritable(facts)], run.survey):
         return False
     repaired = {name for work in without.repairs for name in work.hosts} - unfit
     has_work = bool(without.to_start or without.joiners or without.unfenced or repaired or run.own_markers)

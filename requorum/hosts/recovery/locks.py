@@ -7,6 +7,8 @@ from functools import partial
 
 from requorum.audit.journal.records import ChangeEnded
 from requorum.common.threads import read_each
+from requorum.hosts.diagnosis.verdict.dataless import is_dataless
+from requorum.hosts.diagnosis.verdict.postponed import left_out_hosts
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.marker import PATH, marker_test
 from requorum.hosts.facts.without_member import hosts_without_member
@@ -89,7 +91,16 @@ def lock_hosts(run: Run, reached: Mapping[str, AnyFacts]) -> None:
 
 
 def _claim_locks(run: Run, locks: Mapping[str, HostLock]) -> None:
-    replies = read_each(locks, lambda name: run.remotes[name].hold(hostlock.claim(run.owner, locks[name].line)))
+    def claim(name: str) -> str | None:
+        try:
+            return run.remotes[name].hold(hostlock.claim(run.owner, locks[name].line))
+        except RemoteError:
+            # Without its lock, a host refuses every change. The first step there fails, and leaves it out.
+            if _can_do_without(run, name):
+                return None
+            raise
+
+    replies = {name: reply for name, reply in read_each(locks, claim).items() if reply is not None}
     for name, reply in replies.items():
         status, _, rest = reply.partition(" ")
         if status == hostlock.BUSY:
@@ -99,7 +110,14 @@ def _claim_locks(run: Run, locks: Mapping[str, HostLock]) -> None:
                 f"The lock on {name} has changed since the survey. It belongs to {hostlock.parse(rest).description}.",
                 "Run the same command again to repeat the survey.",
             )
-    _keep_locks(run, locks)
+    _keep_locks(run, replies)
+
+
+def _can_do_without(run: Run, name: str) -> bool:
+    diagnosis = run.diagnosis
+    if diagnosis is None or not diagnosis.acts or name not in run.reached:
+        return False
+    return is_dataless(diagnosis, run.reached[name]) and (diagnosis.down or name in left_out_hosts(diagnosis))
 
 
 def _keep_locks(run: Run, names: Iterable[str]) -> None:

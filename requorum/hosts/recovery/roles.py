@@ -14,6 +14,7 @@ from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.diagnosis.rollback import HostRollbackPlan
+from requorum.hosts.diagnosis.verdict.dataless import is_dataless
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import is_bump_pending
 from requorum.hosts.facts.client_host import AnyFacts
@@ -28,6 +29,8 @@ from requorum.run.verdict import Verdict
 
 _LATE_BUMP = "test_bump_revision"
 """The step that bumps after the forced start. A plan that was approved with it keeps that order."""
+_EARLY_BACKUP = "test_back_up_configuration"
+"""The same for the step that backs up a joiner's configuration before the forced start."""
 
 
 class Role(str, Enum):
@@ -93,6 +96,8 @@ class Role(str, Enum):
     INCOMING = "incoming"
     """The hosts that join or, in a restore, start from the snapshot."""
 
+    PREPARED_LATE = "prepared late"
+    """The hosts without data on which nothing but the marker and the fence comes before the forced start."""
     MOVED = "moved"
     """The final members whose settings or certificates still have an address that the host has lost."""
 
@@ -237,6 +242,7 @@ class Roles:
             Role.FINAL_MEMBERS: final,
             Role.RESTORED: restored,
             Role.INCOMING: restored | set(diagnosis.joiners),
+            Role.PREPARED_LATE: self._prepared_late() - ordered,
             Role.MOVED: final & {n for n, f in reached.items() if f.move and (f.move.settings or f.move.certificates)},
             Role.NEEDS_CERTIFICATES: {order.host for order in self.orders if not order.is_renewal},
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
@@ -281,6 +287,20 @@ class Roles:
             changed.update(diagnosis.members)
         changed.update(name for work in diagnosis.repairs for name in work.hosts)
         return changed | self._probed_members() | self._leftovers()
+
+    def _prepared_late(self) -> set[str]:
+        """Return the hosts whose configuration need not be backed up yet, because no abort would have to restore it."""
+        if not self._is_quorum_lost or self.inventory.steps:  # A site's step may rely on the early backup.
+            return set()
+        repaired = {name for work in self.diagnosis.repairs for name in work.hosts}
+        hosts = set()
+        for name, facts in self.reached.items():
+            # A pod's fence moves its manifest, and the kubelet then deletes its log.
+            is_edited = name in repaired or facts.move or facts.advisor.is_run_by_kubelet
+            is_approved_early = f"{_EARLY_BACKUP}[{name}]" in self.approved_steps
+            if is_dataless(self.diagnosis, facts) and not (is_edited or is_approved_early or facts.ca.has_key):
+                hosts.add(name)
+        return hosts
 
     def _probed_members(self) -> set[str]:
         """Return the members of a quorum whose liveness probe would kill them while another member joins.

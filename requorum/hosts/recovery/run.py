@@ -27,6 +27,7 @@ from requorum.hosts.diagnosis.remembered import record_decisions
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.rollback import HostRollbackPlan, is_marker_lost
 from requorum.hosts.diagnosis.verdict.members import find_emptied_joiners, may_join
+from requorum.hosts.diagnosis.verdict.postponed import Postponed
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import cluster_addresses
 from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
@@ -203,10 +204,11 @@ class Run(BaseRun):
 
     @property
     def _unreachable_since_force(self) -> tuple[str, ...]:
-        """The client-only hosts that are unreachable now, or have been since an earlier forced start."""
+        """The hosts whose clients a later run has to restart: they are unreachable, or their work is postponed."""
         before = (name for facts in self.reached.values() for name in facts.unreachable_at_force)
         still = (name for name in before if name not in self.all_reached)
-        return tuple(dict.fromkeys((*self.unreachable_client_hosts, *still)))
+        postponed = self.current_diagnosis.plan(Postponed).hosts(Role.MASTERS, Role.FLANNEL)
+        return tuple(dict.fromkeys((*self.unreachable_client_hosts, *still, *postponed)))
 
     @property
     def checks_readiness(self) -> bool:

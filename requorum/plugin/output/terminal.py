@@ -49,7 +49,7 @@ _STATUS = {"passed": "ok", "failed": "FAILED", "interrupted": "stopped", "deferr
 """How outcomes are shown. The others are shown as they are."""
 _DRY_RUN_STATUS = {"plan": "planned", "preconditions": "ready"}
 """These replace "ok" for a step that was only simulated or checked, so that a log does not suggest it was applied."""
-SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed")
+SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed", "postponed")
 """The topics of notes that appear in the last block or in a failure block instead."""
 _INDENT = " " * 24
 """Continuation lines start below the host name."""

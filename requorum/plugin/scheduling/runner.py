@@ -308,6 +308,9 @@ class StepRunner:
                 yield
             except StepSkippedError:
                 pass
+            except StepFailedError as error:
+                self._skip_if_postponed(step_of(pyfuncitem), context, error.failure)
+                raise
             except BaseException as error:
                 if context.is_site and context.is_failure(error):
                     fail_outside_phases(title_of(pyfuncitem), error)
@@ -335,6 +338,14 @@ class StepRunner:
             raise
         finally:
             set_current_step(None)
+
+    def _skip_if_postponed(self, step: Step, context: StepContext, failure: Failure) -> None:
+        """End a failed step as skipped if the run can do without its work. A site's step may guard anything."""
+        if context.is_site:
+            return
+        with suppress(JournalError):  # the failure stands
+            if reason := hooks_of(self.run).postpone(step, context.host, failure):
+                pytest.skip(reason)
 
     def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> list[str] | None:
         """Explain a failed ``==`` in plain words and in full: the operator has nothing else to go by."""

@@ -165,6 +165,8 @@ class Unit:
         """Whether the fence is in effect: systemd has loaded it, and no force drop-in overrides it."""
         if self.runtime.data_fence:
             return self.fenced
+        if self.masked:  # It cannot start now, and systemd loads the fence when it is unmasked.
+            return self.fenced and not self.forced
         voided = not {self.runtime.force, self.runtime.guard}.isdisjoint(self.drop_ins)
         return self.runtime.fence == self.runtime.manifest or (self.runtime.fence in self.drop_ins and not voided)
 

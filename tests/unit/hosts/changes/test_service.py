@@ -6,6 +6,7 @@ The rehearsals cover a real systemd. StopEtcd's own test would see every process
 from __future__ import annotations
 
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -75,6 +76,16 @@ def test_drop_in_with_a_longer_name_does_not_match(tmp_path: Path) -> None:
     (tmp_path / "seen").write_text(f"{FENCE}.conf /x{FENCE}")
     (tmp_path / "files").touch()
     assert not ReloadUnits(HOST, FENCE, present=False).do(shell)
+
+
+def test_a_masked_unit_is_fenced_by_the_file_alone(tmp_path: Path) -> None:
+    shell = systemctl(tmp_path, "echo NeedDaemonReload=no; echo DropInPaths=; echo LoadState=masked")
+    assert not ReloadUnits(HOST, FENCE, present=True).do(shell)
+    masked = unit(STOPPED, load="masked")
+    assert not masked.fence_active
+    assert replace(masked, fence_file=True).fence_active
+    assert not replace(masked, fence_file=True, force_file=True).fence_active
+    assert not replace(unit(STOPPED), fence_file=True).fence_active
 
 
 def test_unloaded_files_cause_a_reload(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -13,11 +14,13 @@ from requorum.hosts.diagnosis.preflight.hosts import check_host, foreign_ports
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.consequences import membership_changes
 from requorum.hosts.procedures.registry import uncorrected
+from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.plugin.outcome import outcome
-from requorum.remote import Remote
+from requorum.remote import Remote, RemoteError
+from requorum.remote.lock import TAKEN
 from requorum.remote.probes.ports import Listener
 from requorum.run.description import NOT_BINDING
 from requorum.run.performance.findings import Performance
@@ -35,6 +38,7 @@ from tests.unit.builders import (
     stopped,
     survey,
     unit,
+    unreachable,
 )
 
 OBSTACLES = {
@@ -42,6 +46,9 @@ OBSTACLES = {
     "etcd-missing": {"etcd_version": ""},
     "data-no-space": {"data_free": 0},
     "clock-skew": {"clock": 1_700_000_600.0},
+    "backup-no-space": {"backup_free": 0},
+    "path-not-writable": {"unwritable": ("/backup",)},
+    "programs-missing": {"missing": ("tar",)},
     "port-in-use": {"ports": frozenset({2380}), "listeners": (Listener(2380, 7, "nginx"),)},
 }
 NEWER = OBSTACLES["etcd-version-mismatch"]
@@ -108,12 +115,50 @@ def test_a_host_without_its_disk_is_left_out_only_if_it_is_declared_lost(examine
     assert (run.acts, run.current_diagnosis.missing, remaining(run, 2)) == (True, names(2), [])
 
 
-def test_an_obstacle_to_the_fence_still_refuses(examine):
-    survivor = (leaderless(0), having(emptied(1)))
-    assert not examine(*survivor, having(emptied(2), data_free=0, backup_free=0)).acts
+def test_a_masked_host_is_left_out(examine):
     masked = replace(having(emptied(2)), unit=unit(STOPPED, load="masked"))
-    assert [one.code for one in examine(*survivor, masked).current_diagnosis.problems] == ["unit-masked"]
+    diagnosis = examine(leaderless(0), having(emptied(1)), masked).current_diagnosis
+    assert (diagnosis.acts, [problem.code for problem in diagnosis.left_out]) == (True, ["unit-masked"])
+
+
+def test_what_may_hide_data_or_prevents_its_backup_still_refuses(examine):
+    survivor = (leaderless(0), having(emptied(1)))
     assert remaining(examine(*survivor, having(emptied(2), uid=1000, **NEWER)), 2) == ["not-root"]
+    with_database = replace(having(emptied(2), unwritable=("/backup",)), db_only_revision=2)
+    assert remaining(examine(*survivor, with_database), 2) == ["path-not-writable"]
+
+
+def test_hosts_stay_without_a_fence_only_if_they_cannot_form_a_quorum(examine):
+    first, second = (having(emptied(n), unwritable=("/etc/systemd/system",)) for n in (1, 2))
+    run = examine(leaderless(0), having(emptied(1)), second)
+    assert remaining(run, 2) == []
+    items = dict(membership_changes(run))
+    assert (items["Fence"].startswith(f"{name(1)}."), items["No fence"].startswith(f"{name(2)}.")) == (True, True)
+    assert remaining(examine(leaderless(0), first, second), 2) == ["path-not-writable"]
+    beside_lost = examine(leaderless(0), unreachable(1), second, flags=Decisions(lost=names(1)))
+    assert remaining(beside_lost, 2) == ["path-not-writable"]
+
+
+@pytest.mark.parametrize(("failing", "is_needed"), [(0, True), (2, False)], ids=["survivor", "without data"])
+def test_a_lock_that_cannot_be_taken_refuses_only_where_there_is_data(examine, monkeypatch, failing, is_needed):
+    def hold(remote, script):
+        if remote.name == name(failing):
+            raise RemoteError(remote.name, expected="to take the host lock", found="no space", advice="")
+        return TAKEN
+
+    monkeypatch.setattr(Remote, "hold", hold)
+    run = examine(leaderless(0), having(emptied(1)), having(emptied(2)))
+    with pytest.raises(RemoteError) if is_needed else nullcontext():
+        locks.lock_all_hosts(run)
+    assert run.has_all_locks is not is_needed
+
+
+def test_a_host_without_data_is_backed_up_late_unless_an_approved_plan_says_otherwise(examine):
+    hosts = leaderless(0), having(emptied(1)), replace(having(emptied(2)), db_only_revision=2)
+    assert examine(*hosts).hosts(Role.PREPARED_LATE) == names(1)
+    approved = examine(*hosts).with_request(Request(UNDECIDED))
+    approved.approved_steps, approved._roles = frozenset({f"test_back_up_configuration[{name(1)}]"}), None
+    assert approved.hosts(Role.PREPARED_LATE) == ()
 
 
 @pytest.mark.parametrize("listeners", [(), (Listener(2380, 7, "etcd-v3.5"),)], ids=["unknown", "another etcd"])
