@@ -298,4 +298,9 @@ def _is_outage(diagnosis: HostDiagnosis, run: Run) -> bool:
     """Return whether clients cannot write, or the run has members to bring back."""
     if diagnosis.down or diagnosis.to_start or diagnosis.joiners or diagnosis.removals:
         return True
+    return is_alarmed(run)
+
+
+def is_alarmed(run: Run) -> bool:
+    """Return whether an alarm makes etcd refuse writes."""
     return any(has_alarm(facts, alarm) for facts in run.reached.values() for alarm in (NOSPACE, CORRUPT))

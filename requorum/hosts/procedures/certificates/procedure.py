@@ -30,7 +30,7 @@ from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 from requorum.hosts.procedures.certificates import rules
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.hosts.procedures.consequences import about
-from requorum.hosts.procedures.repair import Repair
+from requorum.hosts.procedures.repair import Repair, is_alarmed
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.run.description import Item
@@ -275,8 +275,8 @@ class CertificateRepair(Repair):
             return []  # `_check_renewal` refuses a new renewal instead.
         reached = self.run.reached
         renewed = [name for name in self.find_optional(diagnosis) if name in _expiring_hosts(self.work)]
-        if diagnosis.verdict is Verdict.LOST or diagnosis.joiners or diagnosis.removals:
-            return renewed  # It may fail again, and would then keep the run from bringing the members back.
+        if diagnosis.verdict is Verdict.LOST or diagnosis.joiners or diagnosis.removals or is_alarmed(self.run):
+            return renewed  # It may fail again, and would then block the steps that end the outage.
         restarted = [name for name in renewed if rules.needs_restart(reached[name])]
         if diagnosis.to_start or diagnosis.missing:
             return restarted  # The cluster is not whole, so any restart could cost the quorum.

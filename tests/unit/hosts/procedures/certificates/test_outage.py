@@ -11,10 +11,12 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
 from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.quota.procedure import FreeSpace
 from runbook import test_certificates, test_expiring_certificates, test_wrong_certificates
 from tests.unit.builders import emptied, healthy, leaderless, name, names, stopped
 from tests.unit.hosts.procedures.certificates.renewals import ALL_EXPIRING, renewal
 from tests.unit.hosts.procedures.certificates.tls_runs import KEY, run_for, use_tls, valid  # noqa: F401
+from tests.unit.hosts.procedures.quota.full_members import full
 from tests.unit.made_certificates import files
 
 REQUESTED = CertificateRequests(True, (("peer", "x"),), untouched=True)
@@ -28,10 +30,16 @@ def after_renewal(*hosts: HostFacts) -> list[HostFacts]:
 
 @pytest.mark.parametrize(
     ("states", "ca"),
-    [((leaderless, emptied, emptied), KEY), ((healthy, healthy, emptied), KEY), ((stopped, stopped, stopped), Ca())],
-    ids=["lost quorum", "a member to replace", "stopped members, and the CA's key is gone"],
+    [
+        ((leaderless, emptied, emptied), KEY),
+        ((healthy, healthy, emptied), KEY),
+        ((full, full, full), KEY),
+        ((stopped, stopped, stopped), Ca()),
+    ],
+    ids=["lost quorum", "a member to replace", "a full quota", "stopped members, and the CA's key is gone"],
 )
-def test_a_failed_renewal_is_not_repeated_in_an_outage(states, ca: Ca) -> None:
+def test_a_failed_renewal_is_not_repeated_in_an_outage(states, ca: Ca, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(FreeSpace, "details", lambda _: {})  # It reads the databases.
     hosts = [replace(state(n), issuing=REQUESTED) for n, state in enumerate(states)]
     run = run_for(*after_renewal(*hosts), faulty=ALL_EXPIRING, ca=ca)
     assert (run.acts, run.orders(), len(run.current_diagnosis.plan(PostponedRepairs).tasks)) == (True, [], 1)
