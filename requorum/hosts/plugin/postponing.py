@@ -40,6 +40,8 @@ LEFT_UNDONE = "This is left for a later run."
 _GUARDING_STEP = 12
 """It refuses what would hide a host's data or defeat its fence. The diagnosis has taken its other findings away."""
 _FENCING_STEPS = (22, 30, 30.1)
+_CERTIFYING_STEP = 47.6
+"""Only a join needs it. Its host is fenced by then, and any data there has been backed up."""
 _FIRST_JOINING_STEP = 50
 _FINISHING_STEP = 79
 """It removes the markers, after which no run would return to the work for a client."""
@@ -67,6 +69,8 @@ def find_subject(run: Run, step: Step, host: str, failure: Failure) -> str:
         return _CLIENT_SUBJECTS[step.on] if is_delaying_writes and not is_needed else ""
     if step.on == Role.CA_HOSTS:  # The CA's backup is needed only before it signs.
         return Role.CA_HOSTS.value if is_delaying_writes and not run.orders() else ""
+    if step.number == _CERTIFYING_STEP:
+        return JOIN
     if host not in run.reached or not is_dataless(diagnosis, run.reached[host]):
         return ""
     if step.number == _GUARDING_STEP or step.on == Role.KUBERNETES:

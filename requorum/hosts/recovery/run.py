@@ -26,6 +26,7 @@ from requorum.hosts.diagnosis.preflight.hosts import is_added
 from requorum.hosts.diagnosis.remembered import record_decisions
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.rollback import HostRollbackPlan, is_marker_lost
+from requorum.hosts.diagnosis.unfinished_repairs import PostponedRepairs
 from requorum.hosts.diagnosis.verdict.members import find_emptied_joiners, may_join
 from requorum.hosts.diagnosis.verdict.postponed import Postponed
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -335,11 +336,12 @@ class Run(BaseRun):
         return [change for one in self.platforms for change in one.planned_changes(self)]
 
     def client_manual_tasks(self) -> list[str]:
-        """Return what the operator has to do for the platforms after the recovery."""
+        """Return what the operator has to do after the recovery, for the platforms and for postponed repairs."""
         tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
             tasks.insert(0, bump.task)
         tasks[:0] = map(Lasting, self.current_diagnosis.plan(PatroniPlan).tasks)
+        tasks += map(Lasting, self.current_diagnosis.plan(PostponedRepairs).tasks)
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 
     def second_cluster_warning(self) -> str:

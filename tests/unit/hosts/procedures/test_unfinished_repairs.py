@@ -68,7 +68,7 @@ def test_lost_quorum_begins_a_new_recovery(examine: Examine, repair: str) -> Non
 def test_an_overtaken_request_is_left_as_a_task(examine: Examine) -> None:
     for marker, option in ((renewing(), "--renew-certificates"), (begun("quota", quota=str(8 * GIB)), "--quota")):
         run = examine(*marked(marker, leaderless(0), emptied(1), emptied(2)))
-        assert sum(option in task for task in run.current_diagnosis.plan(PostponedRepairs).tasks) == 1
+        assert sum(option in task for task in run.client_manual_tasks()) == 1
 
 
 @pytest.mark.parametrize(

@@ -5,13 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from requorum.hosts.diagnosis.postponed import JOIN
 
 from requorum.hosts.diagnosis.unfinished_repairs import PostponedRepairs
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
 from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.plugin.postponing import find_subject
 from requorum.hosts.procedures.quota.procedure import FreeSpace
+from requorum.plugin.steps.definition import ATTRIBUTE
+from requorum.plugin.steps.failure import Failure
 from runbook import test_certificates, test_expiring_certificates, test_wrong_certificates
 from tests.unit.builders import emptied, healthy, leaderless, name, names, stopped
 from tests.unit.hosts.procedures.certificates.renewals import ALL_EXPIRING, renewal
@@ -66,3 +70,12 @@ def test_only_the_survivor_gets_certificates_before_the_forced_start() -> None:
     planned_earlier = run_for(leaderless(0), emptied(1), emptied(2), faulty=faulty)
     planned_earlier.approved_steps = {f"test_replace_certificates[{name(1)}]", f"test_issue_certificates[{name(2)}]"}
     assert [planned_earlier.hosts(role) for role in roles] == [names(0, 1), names(2), ()]
+
+
+@pytest.mark.parametrize("states", [(leaderless, emptied, emptied), (healthy, healthy, emptied)])
+def test_a_failure_to_certify_a_joiner_leaves_only_that_host_out(states) -> None:
+    run = run_for(*(state(n) for n, state in enumerate(states)), faulty={2: files(None)})
+    failure = Failure("action", "rolled back", name(2), "a signature", ("openssl failed",), ())
+    late = getattr(test_certificates.test_issue_joiner_certificates, ATTRIBUTE)
+    early = getattr(test_wrong_certificates.test_replace_certificates, ATTRIBUTE)
+    assert (find_subject(run, late, name(2), failure), find_subject(run, early, name(0), failure)) == (JOIN, "")
