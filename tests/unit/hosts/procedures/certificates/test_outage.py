@@ -5,14 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from requorum.hosts.diagnosis.postponed import JOIN
 
 from requorum.hosts.diagnosis.unfinished_repairs import PostponedRepairs
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
 from requorum.hosts.operations.marker import marker_for
-from requorum.hosts.plugin.postponing import find_subject
+from requorum.hosts.plugin.postponing import JOIN, find_subject
 from requorum.hosts.procedures.quota.procedure import FreeSpace
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.plugin.steps.failure import Failure
