@@ -17,12 +17,11 @@ from requorum.hosts.diagnosis.remembered import find_lost_in_markers, recall_dec
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
 from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
-from requorum.hosts.procedures.abort.changed_hosts import accept_changed_hosts
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.overtaken import end_overtaken_repairs
 from requorum.hosts.procedures.performance import correct_activities, correct_positions, list_given_up, measure_members
-from requorum.hosts.procedures.registry import Procedures, check_backups
+from requorum.hosts.procedures.registry import Procedures, accept_changed_hosts, check_backups
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.describe import (

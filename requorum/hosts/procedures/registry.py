@@ -11,6 +11,7 @@ from requorum.common.problems import Problem
 from requorum.hosts.clients.patroni.fixture import add_patroni
 from requorum.hosts.diagnosis.assessment.means import Means
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.procedures.abort.changed_hosts import accept_changed_hosts as accept_changed_hosts
 from requorum.hosts.procedures.abort.procedure import AbortProcedure
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.bump.rules import add_forced_bump
