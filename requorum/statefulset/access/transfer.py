@@ -100,10 +100,14 @@ class _Receiver:
         self._known_length = 0
         self._checksums: Iterator[str] = iter(())
         self._pending_lines = 0
+        self._has_ended = False
         self.files: set[str] = set()
         self.changed: set[str] = set()
 
     def take(self, line: str, exchange: Exchange) -> None:
+        if line == "end":
+            self._has_ended = True
+            return
         self._pending_lines -= 1
         checksums_due = 1
         match line.split():
@@ -130,6 +134,8 @@ class _Receiver:
     def require_complete(self) -> None:
         if self._pending_lines:
             self._fail("A block is missing.")
+        if not self._has_ended:  # A volume whose files were never announced would look emptied.
+            self._fail("The list of files is incomplete.")
 
     def _begin_file(self, name: str, length: int) -> None:
         label, _, file_name = name.partition("/")

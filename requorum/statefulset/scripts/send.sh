@@ -62,3 +62,4 @@ while [ $# -gt 0 ]; do
     done
     shift 2
 done
+echo end

@@ -220,7 +220,7 @@ def _send(disk: dict[str, bytes], directories: dict[str, str]) -> bytes:
                 if not content:
                     continue
                 output += f"block 0 {len(content)} {hashlib.sha256(content).hexdigest()}\n".encode() + content
-    return output
+    return output + b"end\n"
 
 
 class FakeProcess:
