@@ -6,7 +6,7 @@ then unknown. Neither kind is ever read as "absent" or "down".
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 
 from requorum.remote import LoginRefusedError, RemoteError, UnreachableError
@@ -42,6 +42,10 @@ class NeededFactError(UnexpectedOutputError):
     """A fact that protects data could not be read."""
 
 
+class UnsurveyedError(RemoteError):
+    """The login works, but the host's answers are unusable. It then counts as unreachable, and cannot be lost."""
+
+
 class MissingFactError(Exception):
     """An operation needs a fact that the host did not report."""
 
@@ -64,6 +68,8 @@ class UnreachableHost:
     """Requorum runs on this host, so SSH is not the cause."""
     accepts_login: bool = False
     """The login works, and only a setting of sshd or of the account keeps commands from running."""
+    runs_commands: bool = False
+    """The login works and commands run, but their answers are unusable."""
 
     @property
     def responder(self) -> str:
@@ -74,4 +80,5 @@ class UnreachableHost:
 def as_unreachable(name: str, error: RemoteError) -> UnreachableHost:
     alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
     accepts_login = isinstance(error, (NoSessionError, LoginShellError))
-    return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
+    host = UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
+    return replace(host, runs_commands=isinstance(error, UnsurveyedError))

@@ -11,6 +11,7 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.versions import capabilities
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
+from requorum.hosts.diagnosis.unknown_facts import check_all_known
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import AnyFacts
@@ -27,7 +28,9 @@ _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 
 
 def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Problem]:
-    """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
+    """Return a problem if a host could not be fully surveyed. `lost` means that the inventory declares it lost."""
+    if isinstance(facts, HostFacts):
+        return check_all_known(facts)  # Otherwise a check would pass although it has not seen the certificates.
     if not isinstance(facts, UnreachableHost):
         return []
     if isinstance(facts, EmptiedHost):
@@ -58,6 +61,8 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
 def _describe_failure(facts: UnreachableHost) -> str:
     if facts.is_local:
         return "This machine cannot be inspected"
+    if facts.runs_commands:
+        return "The login works, but the survey fails"
     if facts.accepts_login:
         return "Requorum cannot run commands on the host"
     if facts.alive:

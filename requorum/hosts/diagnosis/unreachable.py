@@ -238,6 +238,8 @@ def _describe_failure(facts: UnreachableHost) -> str:
         return f"Requorum runs on this host, but cannot inspect it ({facts.reason})."
     if not facts.alive:
         return f"It is unreachable over SSH ({facts.reason})."
+    if facts.runs_commands:
+        return f"The login works, but the survey fails ({facts.reason})."
     if facts.accepts_login:
         return f"Requorum cannot run commands on it ({facts.reason})."
     responder = "Its jump host" if facts.jump else "Its SSH server"

@@ -16,6 +16,7 @@ from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.manual_edits import check_runbook_knows_runtime
+from requorum.hosts.diagnosis.unknown_facts import check_known_for_renewal, describe_unknown_facts
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
@@ -54,12 +55,14 @@ def decide(run: Run, verdict: HostDiagnosis, notes: Sequence[str] = ()) -> HostD
     run = run.with_diagnosis(verdict)
     found, denials = _complete(run, verdict)
     found = leave_out_unfit(run, found, lambda other: _complete(other, give_verdict(other))[0])
+    if run.request.renew_certificates and not found.down:
+        found = found.refused(check_known_for_renewal(run.reached.values()))
     found = _refuse_missing_steps(run, found)
     found = found.refused(check_reports(run), first=True)
     found = _add_outlook(run, found, denials)
     if run.mode == "checks":
         found = found.with_plan(Repairable(repairable_faults(run.with_diagnosis(found))))
-    return replace(found, proof=(*found.proof, *notes))
+    return replace(found, proof=(*found.proof, *describe_unknown_facts(run.reached.values()), *notes))
 
 
 def _complete(run: Run, verdict: HostDiagnosis) -> tuple[HostDiagnosis, list[Problem]]:

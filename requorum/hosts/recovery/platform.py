@@ -10,6 +10,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.remote import Output
+from requorum.remote.answers import TIMEOUT_EXITS
 from requorum.run.change import Change
 
 RunT = TypeVar("RunT")
@@ -17,7 +18,7 @@ RunT = TypeVar("RunT")
 
 
 class Platform(Generic[RunT]):
-    """What a run and the generic steps need from a platform. Every method does nothing unless it is overridden.
+    """What a run and the generic steps need from a platform. Most methods do nothing unless they are overridden.
 
     Editing endpoints and restarting clients is not part of this interface. Each platform has its own steps and fixture for
     that, because their place in the runbook matters. Instances are pickled for the xdist workers.
@@ -39,6 +40,10 @@ class Platform(Generic[RunT]):
 
     def check_output(self, host: str, output: Output) -> None:
         """Raise UnexpectedOutputError, with advice, if the command has failed."""
+
+    def may_have_api_server(self, output: Output) -> bool:
+        """Return whether the run must refuse if this output is unusable. Otherwise the client is then left alone."""
+        return bool(output.stdout) or output.exit in TIMEOUT_EXITS  # A host without the client prints nothing.
 
     def parse(self, output: str, known: ClientState | None) -> ClientState | None:
         """Parse the command's output; return None if the host has no such client. Raises ValueError.

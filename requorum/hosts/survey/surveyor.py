@@ -15,15 +15,15 @@ from functools import partial
 from shlex import quote
 from typing import Any, TypeVar
 
-from requorum.common.parsing.errors import FileContentError
 from requorum.common.parsing.secrets import redact_value
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.threads import read_each
-from requorum.etcd.api.responses import parse_list
+from requorum.etcd.api.responses import Api, parse_list
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.tls.certificates import UNREAD
 from requorum.hosts.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
@@ -38,6 +38,7 @@ from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.activity import Activity
 from requorum.hosts.facts.network.addresses import answering_command, parse_resolved, resolve_command
 from requorum.hosts.facts.pki import ca, certificate_requests, certificates
+from requorum.hosts.facts.pki.certificate_requests import NO_REQUESTS
 from requorum.hosts.facts.state import api as members
 from requorum.hosts.facts.state import ending, service_log, v2_api
 from requorum.hosts.facts.state.ending import Ending
@@ -48,12 +49,13 @@ from requorum.hosts.launchers.containers.mounts import remapped_directories
 from requorum.hosts.launchers.discovery.discover import Hints, can_help_peers
 from requorum.hosts.launchers.discovery.emptied import EmptiedError, discover_unless_emptied
 from requorum.hosts.launchers.discovery.observation import find_strangers
-from requorum.hosts.launchers.facts import compose_settings, preamble
+from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, unreadable_file
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.survey.answers import RERUN, Answers, is_incomplete
 from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.hosts.survey.member_data import read_data, read_settled
@@ -74,17 +76,16 @@ from requorum.remote.answers import (
     SLOW_DISK_SECONDS,
     TIMEOUT_EXITS,
     UnexpectedOutputError,
-    describe_read,
 )
 from requorum.remote.dialler import BRIEF_SECONDS
 from requorum.remote.probes import ports
 from requorum.remote.probes.database import read_database
 from requorum.remote.probes.files import parse_files
-from requorum.run.unknown import UnreachableHost, as_unreachable
+from requorum.run.unknown import Needed, UnreachableHost, UnsurveyedError, as_unreachable
 
 Found = TypeVar("Found")
 
-_RERUN = "Correct this on the host, then rerun this command."
+_UNASKED = Api(None, None, linear=False, error="etcd is not running")
 
 
 class ConfigMovedError(UnexpectedOutputError):
@@ -561,20 +562,21 @@ class ClientHostSurveyor:
     def one(self, name: str) -> ClientHostFacts:
         """Return the facts of one host. Raises RemoteError.
 
-        A host that times out counts as unreachable, so that it does not hold up the recovery.
+        A host that times out or gives an unusable answer counts as unreachable, so that it does not hold up the recovery.
         """
         batch = {**client_host.COMMANDS, **_client_commands(self.platforms, name, again=False)}
         outputs = self.remotes[name].batch(batch, together=_quick_facts(self.platforms))
-        if late := [fact for fact, output in outputs.items() if _is_incomplete(output)]:
+        if late := [fact for fact, output in outputs.items() if is_incomplete(output)]:
             found, advice = f"no complete output in time ({', '.join(late)})", "Check whether the host is overloaded."
             raise RemoteError(name, expected="complete output from the survey commands", found=found, advice=advice)
-        clients = _parse_clients(name, outputs, self.platforms, {})
-        return ClientHostFacts(
-            name=name,
-            machine=_parse(name, "machine", outputs, client_host.parse),
-            lock=_parse(name, "lock", outputs, hostlock.parse),
-            clients=clients,
-        )
+        answers = Answers(name, outputs, None)
+        clients = _parse_clients(answers, self.platforms, {})
+        identity = answers.attempt("machine", client_host.parse, None)
+        lock = answers.attempt("lock", hostlock.parse, hostlock.FREE)
+        if identity is None or answers.unknown:
+            found = "; ".join(f"{fact}: {reason}" for fact, reason in answers.unknown.items())
+            raise UnsurveyedError(name, expected="valid answers to the survey", found=found, advice=NOT_UNDERSTOOD)
+        return ClientHostFacts(name=name, machine=identity, lock=lock, clients=clients)
 
     def again(self, facts: ClientHostFacts, *names: str) -> ClientHostFacts:
         """Return a host's facts with the named clients read again. Raises RemoteError."""
@@ -583,7 +585,7 @@ class ClientHostSurveyor:
         if not batch:
             return facts
         outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
-        return replace(facts, clients=_parse_clients(facts.name, outputs, self.platforms, facts.clients))
+        return replace(facts, clients=_parse_clients(Answers(facts.name, outputs, ()), self.platforms, facts.clients))
 
 
 def _seconds_to_probe(reached: Collection[str], before: Mapping[str, HostFacts | UnreachableHost]) -> float:
@@ -668,55 +670,78 @@ def _parse_host(
     known: HostFacts | None = None,
 ) -> HostFacts:
     """Parse the outputs of a batch. Facts that the batch did not include are taken from `known`."""
+    answers = Answers(name, outputs, known.unknown if known else None)
 
-    def read(fact: FactName, parse: Callable[[str], Found], before: Callable[[HostFacts], Found]) -> Found:
+    def require(
+        fact: FactName, needed: Needed, parse: Callable[[str], Found], before: Callable[[HostFacts], Found]
+    ) -> Found:
         if known is not None and fact not in outputs:
             return before(known)
-        return _parse(name, fact, outputs, parse)
+        return answers.require(fact, needed, parse)
 
-    clients = _parse_clients(name, outputs, platforms, known.clients if known else {})
-    api = read("api", lambda text: members.parse_api(text, outputs["api"].stderr), lambda facts: facts.api)
+    def attempt(
+        fact: FactName, parse: Callable[[str], Found], placeholder: Found, before: Callable[[HostFacts], Found]
+    ) -> Found:
+        if known is not None and fact not in outputs:
+            return before(known)
+        return answers.attempt(fact, parse, placeholder)
+
+    clients = _parse_clients(answers, platforms, known.clients if known else {})
+    api = attempt("api", lambda text: members.parse_api(text, outputs["api"].stderr), _UNASKED, lambda f: f.api)
     if "members" in outputs:
-        api = replace(api, members=read("members", parse_list, lambda facts: facts.api.members))
-    host = read("machine", lambda text: machine.parse(text, known.machine if known else None), lambda f: f.machine)
+        api = replace(api, members=answers.require("members", Needed.QUORUM, parse_list))
+    parse_machine = partial(machine.parse, known=known.machine if known else None)
+    host = require("machine", Needed.DISK, parse_machine, lambda facts: facts.machine)
     if "versions" in outputs:
-        host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
+        host = answers.require("versions", Needed.SERVICE, partial(machine.parse_versions, known=host))
     if "conf" in outputs:  # without a pod's manifest, the unit cannot be read either
-        read("conf", lambda text: _require_files(name, text, source), lambda _: None)
-    unit = read("unit", parse_unit, lambda facts: facts.unit)
-    recovery_marker, forced_by, restored_by = read(
-        "mark", marker.parse_all, lambda facts: (facts.marker, facts.forced_by, facts.restored_by)
+        answers.require("conf", Needed.SETTINGS, lambda text: _require_files(name, text, source))
+    unit = require("unit", Needed.SERVICE, parse_unit, lambda facts: facts.unit)
+    parse_config = partial(_parse_config, name, source=source, unit=unit, version=host.etcd_version)
+    recovery_marker, forced_by, restored_by = require(
+        "mark", Needed.MARKER, marker.parse_all, lambda facts: (facts.marker, facts.forced_by, facts.restored_by)
     )
-    return HostFacts(
+    facts = HostFacts(
         name=name,
         machine=host,
-        conf=read(
-            "conf", lambda text: _parse_config(name, text, source, unit, host.etcd_version), lambda facts: facts.conf
-        ),
+        conf=require("conf", Needed.SETTINGS, parse_config, lambda facts: facts.conf),
         unit=unit,
-        processes=read("process", process.parse, lambda facts: facts.processes),
+        processes=require("process", Needed.PROCESSES, process.parse, lambda facts: facts.processes),
         api=api,
-        certificates=read("certificates", certificates.parse, lambda facts: facts.certificates),
+        certificates=attempt("certificates", certificates.parse, UNREAD, lambda facts: facts.certificates),
         marker=recovery_marker,
         forced_by=forced_by,
         restored_by=restored_by,
-        lock=read("lock", hostlock.parse, lambda facts: facts.lock),
-        ca=read("ca", ca.parse, lambda facts: facts.ca),
-        issuing=read("issuing", certificate_requests.parse, lambda facts: facts.issuing),
+        lock=require("lock", Needed.LOCK, hostlock.parse, lambda facts: facts.lock),
+        ca=attempt("ca", ca.parse, ca.NO_CA, lambda facts: facts.ca),
+        issuing=attempt("issuing", certificate_requests.parse, NO_REQUESTS, lambda facts: facts.issuing),
         clients=clients,
         move=known.move if known else None,
         bin_dir=known.bin_dir if known else "",
         neighbours=known.neighbours if known else (),
         companions=known.companions if known else (),
-        v2=read("v2", v2_api.parse, lambda facts: facts.v2),
+        v2=attempt("v2", v2_api.parse, v2_api.NOT_QUERIED, lambda facts: facts.v2),
     )
+    # Without a process, there is no member whose answers could have been missed.
+    if facts.processes:
+        answers.refuse_if_unknown("api", Needed.QUORUM)
+        if facts.enables_v2:
+            answers.refuse_if_unknown("v2", Needed.V2_KEYS)
+    still_unknown = {fact: why for fact, why in known.unknown.items() if fact not in outputs} if known else {}
+    unknown = still_unknown | answers.unknown
+    if host.is_clock_unknown:
+        unknown["clock"] = "`date` printed no time"
+    return replace(facts, unknown=unknown)
 
 
 def _require_files(name: str, output: str, source: ConfigSource) -> None:
     files = parse_files(output)
+    paths = config_files.paths_of(source)
+    if paths and not any(path in files for path in paths):  # The command also names each file that is missing.
+        raise ValueError(f"no answer about {paths[0]}")
     for path in source.required:
         if path not in files.texts and path not in files.unreadable:
-            raise ConfigMovedError(name, expected="etcd's settings", found=f"no {path}", advice=_RERUN)
+            raise ConfigMovedError(name, expected="etcd's settings", found=f"no {path}", advice=RERUN)
 
 
 def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, version: str) -> EtcdConfig:
@@ -726,10 +751,10 @@ def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, vers
         raise _as_remote_error(unreadable_file(name, path, reason))
     try:
         if (current := compose_settings.updated(source, files)) is None:
-            raise ConfigMovedError(name, expected="etcd's settings", found="a changed service", advice=_RERUN)
+            raise ConfigMovedError(name, expected="etcd's settings", found="a changed service", advice=RERUN)
         return current.as_read_by(version, unit.advisor.env_dialect).parse(files.texts)
     except MissingFileError as error:
-        raise ConfigMovedError(name, expected="etcd's settings", found=str(error), advice=_RERUN) from None
+        raise ConfigMovedError(name, expected="etcd's settings", found=str(error), advice=RERUN) from None
 
 
 def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
@@ -760,48 +785,23 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
 
 
 def _parse_clients(
-    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform[Any]], known: Mapping[str, ClientState]
+    answers: Answers, platforms: Sequence[Platform[Any]], known: Mapping[str, ClientState]
 ) -> dict[str, ClientState]:
     """Return the clients on a host. Those that the batch did not include are taken from `known`."""
     clients = dict(known)
-    for platform in (one for one in platforms if one.name in outputs):
-        platform.check_output(name, outputs[platform.name])
-        parse = partial(platform.parse, known=known.get(platform.name))
-        state = _parse(name, platform.name, outputs, parse, quick=platform.is_quick)
+    for platform in platforms:
+        output = answers.outputs.get(platform.name)
+        if output is None:
+            continue
+        platform.check_output(answers.host, output)
+        state = answers.attempt(platform.name, partial(platform.parse, known=known.get(platform.name)), None)
+        if platform.may_have_api_server(output):
+            answers.refuse_if_unknown(platform.name, Needed.API_SERVER)
         if state is None:
             clients.pop(platform.name, None)
         else:
             clients[platform.name] = state
     return clients
-
-
-def _parse(
-    name: str, fact: str, outputs: Mapping[str, Output], parse: Callable[[str], Found], *, quick: bool = False
-) -> Found:
-    """Parse the output for one fact. Raises UnexpectedOutputError."""
-    output = outputs[fact]
-    try:
-        if (quick or fact in QUICK_FACTS or fact == "machine") and _is_incomplete(output):
-            # Empty output would parse as a valid fact: no process, no marker, no lock, no saved WAL segment.
-            raise ValueError("no complete output in time")
-        return parse(output.stdout)
-    except ValueError as error:
-        if isinstance(error, marker.DamagedMarkerError):
-            found, advice = str(error), error.advice
-        elif output.exit in TIMEOUT_EXITS:
-            found = describe_read(output, "no complete output in time")
-            advice = "Check whether the host is overloaded, then rerun this command."
-        elif isinstance(error, FileContentError):
-            found, advice = str(error), _RERUN
-        else:  # The parser's complaint about the output of a failed command would only name a symptom.
-            found, advice = describe_read(output, "a failed command" if output.exit else str(error)), NOT_UNDERSTOOD
-        raise UnexpectedOutputError(
-            name, expected=f"valid information about {fact}", found=found, advice=advice
-        ) from None
-
-
-def _is_incomplete(output: Output) -> bool:
-    return output.exit in TIMEOUT_EXITS or output.truncated
 
 
 def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFacts]) -> HostFacts:

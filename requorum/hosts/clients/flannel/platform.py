@@ -12,6 +12,7 @@ from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.recovery.run import Run
+from requorum.remote import Output
 from requorum.run.change import Change
 
 
@@ -24,6 +25,9 @@ class FlannelPlatform(Platform[Run]):
     def command(self, host: str, *, again: bool) -> str:
         """Return the same command for every host. It prints nothing if Flannel is not installed."""
         return COMMAND
+
+    def may_have_api_server(self, output: Output) -> bool:
+        return False
 
     def parse(self, output: str, known: ClientState | None) -> Flannel | None:
         return parse(output)

@@ -58,6 +58,9 @@ class OpenShiftPlatform(Platform[Run]):
             host, expected="the configuration of an OpenShift master", found=found, advice=advice
         )
 
+    def may_have_api_server(self, output: Output) -> bool:
+        return True  # Only masters are asked.
+
     def parse(self, output: str, known: ClientState | None) -> Master | None:
         """Parse the command's output, taking the static facts from `known`; None on a Kubernetes master."""
         if output.strip() == NOT_OPENSHIFT:

@@ -571,6 +571,8 @@ def _describe_dates(authority: x509.Certificate) -> str:
 
 def _signers_or_faults(facts: HostFacts, trusted: Sequence[x509.Certificate], truster: str) -> Iterator[Signer | str]:
     """Yield, for each CA key on a host, a signer or the reasons why it cannot sign."""
+    if "ca" in facts.unknown:
+        yield f"Requorum could not read whether this host has the CA's key ({facts.unknown['ca']})."
     # If only one of these files is missing, it is a damaged CA of the installer. Without both, it is a plain key.
     is_plain_key = ca.CONFIG in facts.ca.missing and ca.DATABASE in facts.ca.missing
     has_installers_ca = facts.ca.has_key and not is_plain_key

@@ -55,7 +55,7 @@ from requorum.hosts.diagnosis.verdict.restart import can_leave_unreachable, can_
 from requorum.hosts.diagnosis.wording import names_of, restore_command, selection
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.v2_api import V3_DOWN_ADVICE
-from requorum.run.unknown import UnreachableHost
+from requorum.run.unknown import Needed, UnreachableHost
 
 Subject = TypeVar("Subject")
 Rule = Callable[[Subject], list[Problem]]
@@ -162,6 +162,7 @@ def data_not_read(hosts: Surveyed) -> list[Problem]:
             facts.name,
             f"Its data could not be read from the host. {as_sentence(facts.data.error)}",
             lines(
+                Needed.DATA.value,
                 "Rerun. If the connection is slow, run from a machine closer to the host.",
                 "If its disk hangs or fails, power the host off. The next run then shows how to continue without it.",
             ),

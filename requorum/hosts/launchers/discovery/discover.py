@@ -51,6 +51,7 @@ from requorum.inventory.model import EtcdHost, Launching
 from requorum.remote import Output, Remote, RemoteError
 from requorum.remote.answers import NOT_UNDERSTOOD, SLOW_DISK_SECONDS, TIMEOUT_EXITS, parse_answer
 from requorum.remote.probes.files import Files, parse_files
+from requorum.run.unknown import Needed, UnsurveyedError
 
 Found = TypeVar("Found")
 
@@ -319,7 +320,8 @@ def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[D
 
 def _read(name: str, remote: Remote, command: str, parse: Callable[[str], Found]) -> Found:
     output = _run(remote, command)
-    return parse_answer(name, output, parse, "the units that run etcd", _CHECK_SYSTEMD, RemoteError)
+    advice = Needed.SERVICE.explain(_CHECK_SYSTEMD)
+    return parse_answer(name, output, parse, "the units that run etcd", advice, UnsurveyedError)
 
 
 def _refuse(problem: Problem | None) -> None:

@@ -67,6 +67,14 @@ def test_host_that_times_out_counts_as_unreachable(late: Output) -> None:
     assert (found.alive, found.reason) == (True, "no complete output in time (lock)")
 
 
+@pytest.mark.parametrize("fact", ["machine", "lock", "flannel"])
+@pytest.mark.parametrize("answer", [Output(126, "", "cannot execute"), Output(0, "Welcome!\n", "")])
+def test_a_node_with_an_unusable_answer_does_not_stop_the_survey(fact: str, answer: Output) -> None:
+    node = surveyed(NODE, FakeRemote(**{fact: answer}))
+    assert isinstance(node, UnreachableHost)
+    assert node.runs_commands
+
+
 def test_incomplete_machine_facts_are_an_error() -> None:
     with pytest.raises(ValueError, match="facts of a machine"):
         parse("uid=0\n")

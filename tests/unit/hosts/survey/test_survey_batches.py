@@ -19,6 +19,7 @@ from requorum.hosts.facts.host import STATIC_FACTS, HostFacts, commands
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import UnexpectedOutputError
 from requorum.remote.answers import NOT_UNDERSTOOD
+from requorum.run.unknown import Needed
 from tests.unit.builders import name
 from tests.unit.etcd.wal_writer import Writer, read_entries
 from tests.unit.hosts.survey.counted_host import SAMPLE, Counted, deaf, printed
@@ -220,4 +221,4 @@ def test_an_answer_that_is_not_understood_does_not_blame_the_host() -> None:
     error = error_of_unit(exit=0, stdout="", stderr="")
     assert "did not print the property 'LoadState'" in error.found
     assert "Exit status: 0\nOutput: none" in error.found
-    assert error.advice == NOT_UNDERSTOOD
+    assert error.advice == Needed.SERVICE.explain(NOT_UNDERSTOOD)
