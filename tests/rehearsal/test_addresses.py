@@ -92,7 +92,8 @@ def test_old_settings_are_refused_without_the_ca_then_aborted_and_resumed(past3:
     before = [moved.run(host, files).stdout for host in moved.hosts]
     plan = run(moved, "--plan")
     assert_outcome(plan, exit=0, outcome="plan", verdict="lost", says=[*says, "no write is unaccounted for"])
-    kill(moved, "test_issue_certificates[etcd-0.example.com] change 1")
+    killed = sabotaged(moved, {"step": "test_issue_certificates", "change": "InstallCertificates", "how": "after"})
+    assert killed.returncode == -9, killed.stdout
     assert [moved.run(host, files).stdout for host in moved.hosts] != before
     assert_outcome(run(moved, "--abort"), exit=0, outcome="aborted", verdict="lost")
     assert [moved.run(host, files).stdout for host in moved.hosts] == before
