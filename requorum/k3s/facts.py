@@ -376,4 +376,11 @@ def _with_crash(remote: Remote, server: Server) -> Server:
 def probe_peers(remotes: Mapping[str, Remote], urls: Sequence[str]) -> dict[str, tuple[str, ...]]:
     """Return the URLs that accept a connection from each of these hosts. Raises RemoteError."""
     command = harmless(ports.command(urls))
-    return read_each(remotes, lambda name: ports.parse(remotes[name].run(command).stdout))
+
+    def probe(name: str) -> tuple[str, ...]:
+        result = remotes[name].run(command)
+        if result.exit:  # A probe that fails does not show that a port is closed.
+            raise Needed.QUORUM.refuse(name, "the state of the other servers' ports", describe_read(result))
+        return ports.parse(result.stdout)
+
+    return read_each(remotes, probe)

@@ -76,6 +76,7 @@ from requorum.remote.answers import (
     SLOW_DISK_SECONDS,
     TIMEOUT_EXITS,
     UnexpectedOutputError,
+    parse_answer,
 )
 from requorum.remote.dialler import BRIEF_SECONDS
 from requorum.remote.probes import ports
@@ -335,7 +336,9 @@ class Surveyor:
 
         def probe(name: str) -> HostFacts:
             result = self.remotes[name].run(harmless(ports.command(urls, seconds)), seconds=30)
-            return replace(reached[name], listening_peer_urls=ports.parse(result.stdout))
+            advice = Needed.QUORUM.explain(NOT_UNDERSTOOD)  # A probe that fails does not show that a port is closed.
+            listening = parse_answer(name, result, ports.parse, "the state of the other members' ports", advice)
+            return replace(reached[name], listening_peer_urls=listening)
 
         return self._readers.each(reached, "ports", probe)
 

@@ -36,6 +36,7 @@ SPOILED = {
 _UNTITLED = {
     "\ndd if=": "read the database",
     " unanswered; fi": "try the peer port",
+    "\n{ dial ": "probe the other members",
     "endpoint hashkv": "hash the store",
     "-p FragmentPath": "find the unit",
     '--endpoints="http://$1:1"': "look up a name",

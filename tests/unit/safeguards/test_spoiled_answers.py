@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.common.decisions import Decisions
 from requorum.run.unknown import Needed
 from tests.unit.safeguards.deployments import FAKES
-from tests.unit.safeguards.hazards import BEHIND, EMPTIED, LOST_QUORUM, serving, stopped
+from tests.unit.safeguards.hazards import BEHIND, EMPTIED, LOST_QUORUM, UNREACHABLE, serving, stopped
 from tests.unit.safeguards.outcome import Plan, Result
 from tests.unit.safeguards.situation import Situation
 from tests.unit.safeguards.spoiling import SPOILED, Spoiler
@@ -105,3 +106,12 @@ def test_each_spoiled_answer_keeps_the_plan_or_protects_data(deployment, role, s
             if fault := find_fault(cluster.recover(), intact, question, way, is_running=is_running):
                 faults.append(f"{question} ({way}): {fault}")
     assert not faults, "\n".join(faults)
+
+
+@pytest.mark.parametrize("deployment", ["service", "k3s"])
+def test_a_failed_probe_does_not_show_that_a_lost_member_is_down(deployment, spoiler, tmp_path, monkeypatch):
+    situation = Situation((stopped(), UNREACHABLE, UNREACHABLE), flags=Decisions(lost=("etcd-1", "etcd-2")))
+    cluster = FAKES[deployment](situation, tmp_path, monkeypatch)
+    assert cluster.recover().plan
+    spoiler.spoil("etcd-0", "probe the other members", "error")
+    assert Needed.QUORUM.value in "".join(cluster.recover().errors)

@@ -24,9 +24,10 @@ from requorum.offline.scripts.notes import DELETION_NOTE
 from requorum.offline.scripts.rules import Layout
 from requorum.offline.scripts.shell import Effects, FileTest, Shell
 from requorum.remote import Remote
-from requorum.remote.answers import parse_answer
+from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
 from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import filtered, omitted
+from requorum.run.unknown import Needed
 
 _COMMAND = re.compile(r"(?m)^[ \t]*(?:Exec(?:Start|Stop)\w*|command)[ \t]*=[ \t]*[-+!:]*((?:.*\\\n)*.+)")
 """Matches a command in a unit or in supervisord's configuration."""
@@ -116,7 +117,8 @@ class LauncherScripts:
         functions = docker.ENGINE + shell_script("hosts/launchers/scripts/read.sh")
         questions = "\n".join([functions, "{", *calls, "} 2>/dev/null", "true"])
         result = self._remote.run(filtered(config_files.command((), questions), omitted), seconds=60)
-        return parse_answer(self._facts.name, result, parse_files, "the scripts that start etcd").answers
+        advice = Needed.SERVICE.explain(NOT_UNDERSTOOD)
+        return parse_answer(self._facts.name, result, parse_files, "the scripts that start etcd", advice).answers
 
     @property
     def _engine(self) -> str:
