@@ -77,7 +77,8 @@ def _ask_about_copy(host: str, copy: NearbyData) -> Problem:
     give_up = flags_for(LossKind.DAMAGED_MEMBER)
     remedy = lines(
         f"To keep those writes, copy {copy.folder} from {host} to this machine as COPY. Then salvage and restore it:",
-        command(invocation.subcommand(f"salvage COPY -o {_SALVAGED}")),
+        # One member's WAL cannot show that no write is missing. The restore compares the result with every host.
+        command(invocation.subcommand(f"salvage COPY -o {_SALVAGED} {flags_for(LossKind.REBUILD)}")),
         restore_command(_SALVAGED),
         f"To continue without them, {rerun_with(give_up)}. The files stay on that host.",
     )

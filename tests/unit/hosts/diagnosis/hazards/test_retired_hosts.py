@@ -27,6 +27,13 @@ def test_a_salvage_is_not_offered_for_unrelated_or_unreadable_data(hosts):
     assert list_leftovers(hosts)
 
 
+def test_the_offered_salvage_accepts_that_it_has_only_one_wal():
+    [problem] = find_retired_hosts_ahead(inventory(), with_retired_host(), final_revision=None)
+    [salvage] = [line for line in problem.remedy.splitlines() if " salvage COPY " in line]
+    assert salvage.endswith("--accept-loss")
+    assert not problem.decisions
+
+
 def test_a_snapshot_that_has_the_writes_loses_none_of_them():
     assert list_leftovers(with_retired_host(), restored_revision=56)
     assert not list_leftovers(with_retired_host(), restored_revision=58)
