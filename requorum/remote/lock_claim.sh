@@ -8,6 +8,10 @@ claim_host_lock() {
     local lock_file=$1 wait_seconds=$2 token=$3 description=$4
     local reply_taken=$5 reply_other=$6 reply_busy=$7
     local line pid started stat
+    if ! command -v flock > /dev/null; then
+        echo "flock is not installed" >&2
+        exit 1
+    fi
     [ -d "${lock_file%/*}" ] || mkdir -m 0755 "${lock_file%/*}"
     exec 8>> "$lock_file" || exit
     # The lock must not pass to another run in the middle of a change.

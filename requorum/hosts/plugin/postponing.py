@@ -54,6 +54,8 @@ _CLIENT_SUBJECTS: dict[str, str] = {
 }
 """The subject of each role whose work can wait. A Kubernetes control plane has to stop before etcd's data changes."""
 _KEEPS_SURVIVOR_DOWN = "flannel-docker-deadlock"
+_DECIDING = threading.Lock()
+"""Makes the hosts of a parallel step count each other's missing fences. Across workers, `Cluster.unfenced` does that."""
 _SHOWN_LINES = 6
 """The end of a run quotes an error of up to this many lines."""
 
@@ -82,13 +84,14 @@ def find_subject(run: Run, step: Step, host: str, failure: Failure) -> str:
 
 def postpone(run: Run, step: Step, host: str, failure: Failure) -> str:
     """Record that the work of a failed step is left for a later run, and return the reason; empty if it cannot be."""
-    catch_up(run)
-    subject = find_subject(run, step, host, failure)
-    if not subject or (subject == FENCE and not _stop_without_fence(run, host)):
-        return ""
-    reason = _describe(step, host, failure)
-    run.journal.add(Noted(run.step, host, reason, "postponed", subject=subject))
-    catch_up(run)
+    with _DECIDING:
+        catch_up(run)
+        subject = find_subject(run, step, host, failure)
+        if not subject or (subject == FENCE and not _stop_without_fence(run, host)):
+            return ""
+        reason = _describe(step, host, failure)
+        run.journal.add(Noted(run.step, host, reason, "postponed", subject=subject))
+        catch_up(run)
     result = LEFT_OUT if subject in (JOIN, FENCE) else LEFT_UNDONE
     return result if run.changes else lines(result, reason)  # A run that changes hosts gives the reason at its end.
 

@@ -60,6 +60,8 @@ def test_a_host_without_flock_is_not_busy(remote: Remote, path: Path, tmp_path: 
     path.touch()
     script = f'ln -s "$(command -v cat)" {tmp_path}/cat; PATH={tmp_path}\n{with_lock_path(hostlock.COMMAND, path)}'
     assert hostlock.parse(remote.run(script).stdout) == FREE
+    with pytest.raises(RemoteError, match="flock is not installed"):
+        remote.hold(f"PATH={tmp_path}\n{with_lock_path(hostlock.claim(ADA, ''), path)}")
 
 
 def test_a_claimed_lock_identifies_its_run(sshd: Sshd, connect_to: Connect, path: Path) -> None:

@@ -15,6 +15,7 @@ from requorum.hosts.diagnosis.preflight.hosts import force_flags
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
+from requorum.remote import lock
 
 
 def is_dataless(diagnosis: HostDiagnosis, facts: HostFacts) -> bool:
@@ -33,8 +34,12 @@ def is_dataless(diagnosis: HostDiagnosis, facts: HostFacts) -> bool:
 
 def is_fence_unwritable(facts: HostFacts) -> bool:
     """Return whether the survey shows that the host has no fence, and cannot be given one."""
-    fence = PurePosixPath(facts.unit.runtime.fence)
-    return not facts.unit.fenced and any(fence.is_relative_to(path) for path in facts.machine.unwritable)
+    if facts.unit.fenced:
+        return False
+    if "flock" in facts.machine.missing:
+        return True  # Every change needs the host lock.
+    files = PurePosixPath(facts.unit.runtime.fence), PurePosixPath(lock.PATH)
+    return any(file.is_relative_to(path) for file in files for path in facts.machine.unwritable)
 
 
 def can_stay_unfenced(names: Collection[str], survey: Survey) -> bool:

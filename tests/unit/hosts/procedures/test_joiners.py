@@ -128,8 +128,9 @@ def test_what_may_hide_data_or_prevents_its_backup_still_refuses(examine):
     assert remaining(examine(*survivor, with_database), 2) == ["path-not-writable"]
 
 
-def test_hosts_stay_without_a_fence_only_if_they_cannot_form_a_quorum(examine):
-    first, second = (having(emptied(n), unwritable=("/etc/systemd/system",)) for n in (1, 2))
+@pytest.mark.parametrize("path", ["/etc/systemd/system", "/run/lock"])
+def test_hosts_stay_without_a_fence_only_if_they_cannot_form_a_quorum(examine, path):
+    first, second = (having(emptied(n), unwritable=(path,)) for n in (1, 2))
     run = examine(leaderless(0), having(emptied(1)), second)
     assert remaining(run, 2) == []
     items = dict(membership_changes(run))
