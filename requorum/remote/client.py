@@ -384,11 +384,14 @@ class Remote:
             call, lambda: (open_sink(), stderr.emptied()), lambda: (f"[{summary()}]", as_text(stderr.data))
         )
         if ended.exit != 0:
+            # A whole script would fill the screen. The journal has it.
+            command = recorded_command(call.script).strip()
+            shown = "the script that sends the data" if "\n" in command else f"`{command}`"
             raise RemoteError(
                 self.name,
-                expected=f"exit code 0 from `{recorded_command(call.script)}`",
+                expected=f"exit code 0 from {shown}",
                 found=f"exit code {ended.exit}: {recorded_errors(as_text(stderr.data)).strip() or 'no error output'}",
-                advice="No local copy was saved. Run the command on the host to see the details.",
+                advice="No local copy was saved. The report has the command.",
             )
 
     def _report(
