@@ -149,6 +149,21 @@ def test_members_that_still_use_the_old_ca_are_restarted(lab3: Lab, tmp_path: Pa
     assert left_behind(lab3) == []
 
 
+def test_stopped_members_start_without_one_that_cannot_be_certified(lab3: Lab) -> None:
+    writes = written(lab3, 20)
+    stop(lab3, ALL)
+    reissue_certificates(lab3, "etcd-0", ends=PAST)
+    lab3.run("etcd-0", "sed -i.bak 's/^default_md.*/default_md = unknown/' /etc/etcd/ca/openssl.cnf")
+    done = run(lab3)
+    assert (done.summary["verdict"], "2 of 3 members" in done.flat) == ("restartable", True), done.output
+    print(done.output)
+    lab3.etcdctl(lab3.host("etcd-1"), "put /after x")
+    lab3.run("etcd-0", "mv /etc/etcd/ca/openssl.cnf.bak /etc/etcd/ca/openssl.cnf")
+    assert_repaired(run(lab3), "degraded")
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
 def test_lost_quorum_is_resumed(lab3: Lab) -> None:
     writes = written(lab3, 20)
     lab3.break_hosts(ALL[1:], "destroyed")

@@ -1,7 +1,8 @@
 """Go on after a failed step that the first write does not need, and leave its work for a later run.
 
 Invariant: the first write needs the choice of the data, its backup and the fences. A failure in any of those blocks the
-run. What it does not need is the work on a host that has no data, and the work for clients of etcd.
+run. What it does not need is the work on a host that has no data, the certificates of a member without
+which a majority can start, and the work for clients of etcd.
 
 The steps are chosen before any of them runs, so the later steps of postponed work are skipped in their turn. Every
 process of the run learns of that work from the journal.
@@ -22,6 +23,7 @@ from requorum.hosts.diagnosis.verdict.postponed import (
     JOIN,
     Postponed,
     PostponedWork,
+    can_start_without,
     left_out_hosts,
     with_postponed,
 )
@@ -40,6 +42,7 @@ LEFT_UNDONE = "This is left for a later run."
 _GUARDING_STEP = 12
 """It refuses what would hide a host's data or defeat its fence. The diagnosis has taken its other findings away."""
 _FENCING_STEPS = (22, 30, 30.1)
+_MEMBER_CERTIFYING_STEP = 30.55
 _CERTIFYING_STEP = 47.6
 """Only a join needs it. Its host is fenced by then, and any data there has been backed up."""
 _FIRST_JOINING_STEP = 50
@@ -72,6 +75,8 @@ def find_subject(run: Run, step: Step, host: str, failure: Failure) -> str:
     if step.on == Role.CA_HOSTS:  # The CA's backup is needed only before it signs.
         return Role.CA_HOSTS.value if is_delaying_writes and not run.orders() else ""
     if step.number == _CERTIFYING_STEP:
+        return JOIN
+    if step.number == _MEMBER_CERTIFYING_STEP and can_start_without(diagnosis, run.reached, host):
         return JOIN
     if host not in run.reached or not is_dataless(diagnosis, run.reached[host]):
         return ""

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order
+from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.run.verdict import Verdict
 
 JOIN = "join"
 FENCE = "fence"
@@ -42,8 +46,36 @@ def with_postponed(diagnosis: HostDiagnosis, work: PostponedWork, inventory: Inv
     diagnosis = diagnosis.with_plan(Postponed((*diagnosis.plan(Postponed).work, work)))
     if work.subject not in (JOIN, FENCE):
         return diagnosis
+    if work.host in diagnosis.to_start:
+        diagnosis = _without_start(diagnosis, work.host)
     joiners = tuple(name for name in diagnosis.joiners if name != work.host)
     return replace(diagnosis, joiners=joiners, missing=in_order(inventory, {*diagnosis.missing, work.host}))
+
+
+def _without_start(diagnosis: HostDiagnosis, host: str) -> HostDiagnosis:
+    to_start = tuple(name for name in diagnosis.to_start if name != host)
+    members = tuple(name for name in diagnosis.members if name != host)
+    # Nothing is forced, so the survivor is only the host through which the cluster is managed.
+    survivor = members[0] if diagnosis.survivor == host else diagnosis.survivor
+    return replace(diagnosis, to_start=to_start, members=members, survivor=survivor)
+
+
+def can_start_without(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts], host: str) -> bool:
+    """Return whether the other members regain their quorum, with every acknowledged write, if this one stays as it is."""
+    if diagnosis.verdict is not Verdict.RESTARTABLE or not diagnosis.down or host not in diagnosis.to_start:
+        return False
+    # A voter that has lost its data, or may have, could have shared a write with this member alone.
+    if diagnosis.others or diagnosis.removals or diagnosis.unknown_members:
+        return False
+    if set(diagnosis.missing) - set(diagnosis.plan(Postponed).hosts(JOIN)):
+        return False
+    data = reached[host].data
+    if data is None or data.error:
+        return False
+    voters = voters_of(data.members)
+    if len(voters) != len(data.members):  # A learner would be counted as a voter below.
+        return False
+    return len(diagnosis.members) - 1 >= quorum_of(len(voters))
 
 
 def left_out_hosts(diagnosis: HostDiagnosis) -> set[str]:

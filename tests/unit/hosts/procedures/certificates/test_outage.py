@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.hosts.diagnosis.unfinished_repairs import PostponedRepairs
+from requorum.hosts.diagnosis.verdict.postponed import PostponedWork, with_postponed
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
@@ -78,3 +79,23 @@ def test_a_failure_to_certify_a_joiner_leaves_only_that_host_out(states) -> None
     late = getattr(test_certificates.test_issue_joiner_certificates, ATTRIBUTE)
     early = getattr(test_wrong_certificates.test_replace_certificates, ATTRIBUTE)
     assert (find_subject(run, late, name(2), failure), find_subject(run, early, name(0), failure)) == (JOIN, "")
+
+
+@pytest.mark.parametrize("faulty", [0, 2])
+def test_stopped_members_start_without_one_that_cannot_be_certified(faulty: int) -> None:
+    run = run_for(stopped(0), stopped(1), stopped(2), faulty={1: files(valid(0)), faulty: files(valid(1))})
+    step = getattr(test_wrong_certificates.test_replace_certificates, ATTRIBUTE)
+    failure = Failure("action", "state unknown", name(faulty), "a signature", ("openssl failed",), ())
+    assert find_subject(run, step, name(faulty), failure) == JOIN
+
+    run.diagnosis = with_postponed(run.current_diagnosis, PostponedWork(name(faulty), JOIN, ""), run.inventory)
+    assert set(run.diagnosis.to_start) == set(names(0, 1, 2)) - {name(faulty)}
+    assert run.diagnosis.survivor in run.diagnosis.to_start
+    assert find_subject(run, step, name(1), failure) == "", "one member is no majority"
+
+
+def test_a_member_is_needed_if_another_voter_has_lost_its_data() -> None:
+    run = run_for(stopped(0), stopped(1), emptied(2), faulty={1: files(valid(0))})
+    step = getattr(test_wrong_certificates.test_replace_certificates, ATTRIBUTE)
+    failure = Failure("action", "state unknown", name(1), "a signature", ("openssl failed",), ())
+    assert (name(1) in run.current_diagnosis.to_start, find_subject(run, step, name(1), failure)) == (True, "")
