@@ -156,7 +156,7 @@ def test_stopped_members_start_without_one_that_cannot_be_certified(lab3: Lab) -
     lab3.run("etcd-0", "sed -i.bak 's/^default_md.*/default_md = unknown/' /etc/etcd/ca/openssl.cnf")
     done = run(lab3)
     assert (done.summary["verdict"], "2 of 3 members" in done.flat) == ("restartable", True), done.output
-    print(done.output)
+    assert "repaired Replace" not in done.flat
     lab3.etcdctl(lab3.host("etcd-1"), "put /after x")
     lab3.run("etcd-0", "mv /etc/etcd/ca/openssl.cnf.bak /etc/etcd/ca/openssl.cnf")
     assert_repaired(run(lab3), "degraded")

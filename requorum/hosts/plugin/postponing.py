@@ -33,6 +33,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
+from requorum.plugin.steps.step import FIX_AND_RERUN, INSPECT_HOST
 from requorum.remote import RemoteError
 
 LEFT_OUT = "The host is left out."
@@ -170,4 +171,5 @@ def _describe(step: Step, host: str, failure: Failure) -> str:
         return lines(*summaries, *unique(problem.remedy for problem in failure.problems))
     is_short = len(failure.found.splitlines()) <= _SHOWN_LINES
     cause = sentence(failure.found) if is_short else "The report has the details."
-    return lines(f'The step "{step.title}" failed.', cause, failure.advice)
+    advice = [text for text in failure.next_steps if text not in (FIX_AND_RERUN, INSPECT_HOST)]  # The result ends so.
+    return lines(f'The step "{step.title}" failed.', cause, *advice)

@@ -21,6 +21,7 @@ from requorum.common.problems import Problem
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.unfinished_repairs import Overtaken, PostponedRepairs
+from requorum.hosts.diagnosis.verdict.postponed import left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.companions import describe_companions
@@ -285,7 +286,9 @@ class Repair(Procedure):
         return {REPAIR_ROLE + self.name: self.work.hosts}
 
     def results(self) -> Iterator[Item]:
-        yield "repaired", f"{self.title}: {', '.join(self.work.hosts)}"
+        left_out = left_out_hosts(self.run.current_diagnosis)
+        if repaired := [name for name in self.work.hosts if name not in left_out]:
+            yield "repaired", f"{self.title}: {', '.join(repaired)}"
 
     def heading(self) -> str:
         return f"This run will repair cluster {self.run.inventory.cluster}."

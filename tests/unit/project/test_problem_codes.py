@@ -13,7 +13,14 @@ from tests.unit.docs.sources import SOURCE
 
 TESTS = Path(__file__).parents[2]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
-COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
+COMMANDS = {
+    "invocation.command",
+    "invocation.instead",
+    "invocation.again",
+    "restore_command",
+    "resume_command",
+    "salvage_command",
+}
 COMMANDS |= {"invocation.plain", "self.advise_finishing", "self._provider.advice.keeping"}
 MAKERS = {"Problem": False, "refusal": False, "check_room": False, "ask_for_salvage": True}
 """What takes a code and returns a problem, and whether that always has flags."""

@@ -5,6 +5,9 @@ A new plan gives such a host no role. An unfinished recovery or restore may have
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
@@ -22,9 +25,11 @@ def check_lost_stay_stopped(inventory: Inventory, survey: Survey, diagnosis: Hos
         is_left_running = facts.api.is_healthy and facts.name not in diagnosis.others
         if facts.name in final_members and inventory.consent.keeps_stopped(facts.name) and not is_left_running:
             summary = "It is declared lost, but this run cannot continue without starting etcd on it."
+            still_lost = tuple(name for name in inventory.decisions.lost if name != facts.name)
             remedy = lines(
-                "Rerun without `--lost` for this host, and remove its member once the cluster serves.",
                 "If etcd must not start there, power the host off and rerun.",
+                "Otherwise, keep the host for now, and remove its member once the cluster serves:",
+                f"  {invocation.instead('recovery', replace(inventory.decisions, lost=still_lost))}",
             )
             problems.append(Problem("member-declared-lost", facts.name, summary, remedy))
     return problems
