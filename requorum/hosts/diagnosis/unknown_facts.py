@@ -17,7 +17,6 @@ _SUBJECTS = {
     "api": "etcd's status",
     "v2": "the state of the v2 API",
     "clock": "its clock",
-    "flannel": "Flannel's settings, so it does not edit them or restart flanneld",
     "kubernetes": "whether it has a Kubernetes API server",
 }
 _REMEDY = "Correct the cause, and rerun. The report has the command and its output."
@@ -52,6 +51,8 @@ def _check_known(facts: HostFacts, wanted: Iterable[str]) -> list[Problem]:
     problems = []
     for fact in wanted:
         if fact in facts.unknown:
-            summary = as_sentence(f"Requorum could not read {_SUBJECTS.get(fact, fact)} ({facts.unknown[fact]})")
+            # Every other fact is named after a client of etcd.
+            subject = _SUBJECTS.get(fact, f"the settings of {fact}, so it does not edit or restart that client")
+            summary = as_sentence(f"Requorum could not read {subject} ({facts.unknown[fact]})")
             problems.append(Problem("fact-unknown", facts.name, summary, _REMEDY))
     return problems

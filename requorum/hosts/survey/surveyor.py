@@ -693,7 +693,7 @@ def _parse_host(
     api = attempt("api", lambda text: members.parse_api(text, outputs["api"].stderr), _UNASKED, lambda f: f.api)
     if "members" in outputs:
         api = replace(api, members=answers.require("members", Needed.QUORUM, parse_list))
-    parse_machine = partial(machine.parse, known=known.machine if known else None)
+    parse_machine = partial(machine.parse, known=known.machine if known else None, now=time.time())
     host = require("machine", Needed.DISK, parse_machine, lambda facts: facts.machine)
     if "versions" in outputs:
         host = answers.require("versions", Needed.SERVICE, partial(machine.parse_versions, known=host))

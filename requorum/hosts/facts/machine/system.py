@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
@@ -288,8 +287,10 @@ def _parse_free(values: Mapping[str, str], place: str, provisions: Provisions) -
     return int(printed)
 
 
-def parse(output: str, known: Machine | None = None) -> Machine:
+def parse(output: str, known: Machine | None = None, *, now: float = 0.0) -> Machine:
     """Parse the output of `command`. Versions that were not requested are taken from `known`.
+
+    `now` is the control node's time, which stands in for that of a host that does not tell it.
 
     Raises ValueError if a value is missing or is not a number.
     """
@@ -306,7 +307,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             hostname=values["hostname"],
             machine_id=values["machine"],
             boot_id=values["boot"],
-            clock=time.time() if clock is None else clock,
+            clock=now if clock is None else clock,
             is_clock_unknown=clock is None,
             uptime=_parse_number(values.get("uptime", "")) or 0.0,
             ports=parse_ports(values["ports"]),
