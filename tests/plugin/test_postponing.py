@@ -43,6 +43,12 @@ def test_fence(etcd):
     run_phases(30, etcd.name)
 
 
+@step(30.1, "Try the fence", on=Role.OTHERS, when=ACTS)
+def test_try_fence(etcd):
+    if FAULTS.get(f"30.1 {etcd.name}"):
+        run_phases(30.1, etcd.name)
+
+
 @step(35, "Edit Flannel", on=Role.FLANNEL, when=ACTS)
 def test_edit_flannel(etcd):
     run_phases(35, etcd.name)
@@ -171,6 +177,7 @@ def test_one_host_that_cannot_be_fenced_is_only_stopped(project: Project) -> Non
         pytest.param({(21, 0): "failed"}, "two emptied", id="the survivor's backup"),
         pytest.param({(21, 1): "failed"}, "database without WAL", id="the backup of other data"),
         pytest.param({(12, 2): "etcd-outside-unit"}, "two emptied", id="an etcd that no fence stops"),
+        pytest.param({(30.1, 2): "failed"}, "two emptied", id="a launcher that deletes data"),
         pytest.param({(30, 1): "failed", (30, 2): "failed"}, "two emptied", id="a quorum without fences"),
         pytest.param({(30, 2): "failed", (0, 2): "keeps running"}, "two emptied", id="neither fenced nor stopped"),
         pytest.param({(17, 0): "flannel-docker-deadlock"}, "two emptied", id="a client that blocks the survivor"),

@@ -25,7 +25,7 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import VerdictGiven
 from requorum.common.times import whole_seconds
 from tests.rehearsal.runbook_runs import HANGS, PROJECT, Done, environment, for_saboteur, run
-from tests.releases import FIRST, RELEASES, check_out
+from tests.releases import FIRST, NINTH, RELEASES, check_out
 
 
 class Release:
@@ -132,8 +132,9 @@ def assert_fully_readable(folder: Path, release: Release, status: Status) -> Non
             summaries.append(summary | {"allure results": sum(": account[" not in name for name in names)})
             assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
     then, now = summaries
-    _correct_account(then, folder)
-    _correct_lower_bound(then, now)
+    if RELEASES.index(release.commit) < RELEASES.index(NINTH):
+        _correct_account(then, folder)
+        _correct_lower_bound(then, now)
     assert {key: now[key] for key in then} == then, (then, now)
 
 

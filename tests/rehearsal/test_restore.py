@@ -79,6 +79,19 @@ def test_backup_total_loss_and_restore(past3: Lab, tmp_path: Path) -> None:
     assert_outcome(repeated, exit=0, outcome="healthy", verdict="healthy")
 
 
+def test_an_emptied_host_that_cannot_start_is_left_out_and_joins_later(lab3: Lab, tmp_path: Path) -> None:
+    original = fill(lab3)
+    backup = back_up(lab3, tmp_path / "backups")
+    erase(lab3, lab3.hosts)
+    lab3.run("etcd-2", "mv /etc/etcd/peer.key /root/ && mv /etc/etcd/server.key /root/")
+    done = run(lab3, "--restore", str(backup))
+    assert (done.exit, "2 of 3 members" in done.flat) == (0, True), done.output
+    print(done.output[-1500:])
+    lab3.run("etcd-2", "mv /root/peer.key /root/server.key /etc/etcd/")
+    assert_succeeded(run(lab3), "3 of 3 members")
+    assert_restored(lab3, original)
+
+
 @pytest.mark.full
 def test_refusals_plan_and_abort_change_nothing(lab3: Lab, tmp_path: Path) -> None:
     original = fill(lab3)

@@ -42,7 +42,9 @@ LEFT_UNDONE = "This is left for a later run."
 # Every runbook has these numbers, because site steps refer to them.
 _GUARDING_STEP = 12
 """It refuses what would hide a host's data or defeat its fence. The diagnosis has taken its other findings away."""
-_FENCING_STEPS = (22, 30, 30.1)
+_FENCING_STEPS = (22, 30)
+_LAUNCHER_TRIAL = 30.1
+"""It shows whether the launcher deletes data. The members with data usually have the same launcher."""
 _MEMBER_CERTIFYING_STEP = 30.55
 _CERTIFYING_STEP = 47.6
 """Only a join needs it. Its host is fenced by then, and any data there has been backed up."""
@@ -81,7 +83,7 @@ def find_subject(run: Run, step: Step, host: str, failure: Failure) -> str:
         return JOIN
     if host not in run.reached or not is_dataless(diagnosis, run.reached[host]):
         return ""
-    if step.number == _GUARDING_STEP or step.on == Role.KUBERNETES:
+    if step.number in (_GUARDING_STEP, _LAUNCHER_TRIAL) or step.on == Role.KUBERNETES:
         return ""
     if not is_delaying_writes and host not in left_out_hosts(diagnosis):
         return ""
@@ -112,6 +114,8 @@ def find_reason_to_skip(run: Run, step: Step, host: str) -> str:
         return LEFT_UNDONE
     if host not in postponed.hosts(JOIN, FENCE):
         return ""
+    if step.number == _LAUNCHER_TRIAL:  # Without a fence, the trial would really start etcd.
+        return LEFT_OUT if host in postponed.hosts(FENCE) else ""
     # The host still needs its marker and its fence, and its control plane still uses the cluster.
     is_still_needed = step.number in _FENCING_STEPS or step.on in (Role.AFFECTED, Role.OTHERS, Role.KUBERNETES)
     return "" if is_still_needed else LEFT_OUT

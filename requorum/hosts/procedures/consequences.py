@@ -104,13 +104,17 @@ def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     yield from without_member(run)
     lost = list(filter(run.inventory.consent.keeps_stopped, diagnosis.others))
     yield from about(lost, "Left out", "A host that is declared lost keeps its files, and will not rejoin.")
-    left_out = [name for name in diagnosis.missing if any(problem.host == name for problem in diagnosis.left_out)]
-    yield from about(left_out, "Left out", "The cluster will serve without such a host until a later run lets it join.")
-    yield from ((REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)
+    yield from describe_left_out(diagnosis)
     yield from unreachable_client_hosts(run)
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
     yield from about(removed, "Remove", "These entries will be removed from the member list.")
     yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
+
+
+def describe_left_out(diagnosis: HostDiagnosis) -> Iterator[Item]:
+    left_out = [name for name in diagnosis.missing if any(problem.host == name for problem in diagnosis.left_out)]
+    yield from about(left_out, "Left out", "The cluster will serve without such a host until a later run lets it join.")
+    yield from ((REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)
 
 
 def unreachable_hosts(run: Run) -> list[str]:

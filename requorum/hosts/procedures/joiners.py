@@ -22,6 +22,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import port_conflicts
 from requorum.hosts.diagnosis.verdict.dataless import can_stay_unfenced, is_dataless, is_fence_unwritable
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.registry import Authority, uncorrected
+from requorum.hosts.procedures.restore.preflight import check_restorable
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
@@ -35,8 +36,10 @@ _HOST_FAULTS = frozenset({
 
 def leave_out_unfit(run: Run, found: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]) -> HostDiagnosis:
     """Return a diagnosis without the joiners that have obstacles, or a refusal if nothing is gained without them."""
-    if not (found.joiners or found.others) or found.restore or found.rollback or found.verdict is Verdict.UNDELETE:
+    if not (found.joiners or found.others) or found.rollback or found.verdict is Verdict.UNDELETE:
         return found
+    if found.restore:
+        return _leave_out_of_restore(run, found, decide_again)
     view = run.with_diagnosis(found)
     surveyed = uncorrected(view, [problem for name in found.joiners for problem in find_obstacles(view, name)])
     known = [problem for problem in found.problems if problem.host in found.joiners and not problem.decisions]
@@ -48,6 +51,34 @@ def leave_out_unfit(run: Run, found: HostDiagnosis, decide_again: Callable[[Run]
     if without.acts and unfit <= set(without.others) and _is_worthwhile(view, without, unfit):
         return replace(without, left_out=tuple(dict.fromkeys((*obstacles, *faults))))
     return found.refused(obstacles) if found.may_continue else found  # The steps report the faults.
+
+
+def _leave_out_of_restore(
+    run: Run, diagnosis: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]
+) -> HostDiagnosis:
+    """Return a restore without the emptied hosts that cannot start from its snapshot, if any other host can."""
+    # A restore that has begun has fixed its members, and a cluster that serves can wait for all hosts.
+    if not diagnosis.acts or not diagnosis.down or diagnosis.snapshot is None or run.own_markers:
+        return diagnosis
+    view = run.with_diagnosis(diagnosis)
+    authority = Authority(view)
+    members = [run.reached[name] for name in diagnosis.members]
+    coordinator = authority.as_renewed(EtcdMember(view, diagnosis.survivor))
+    obstacles = []
+    for facts in members:
+        if not facts.has_data:
+            etcd = EtcdMember(view, facts.name)
+            problems = check_restorable(
+                facts, members, coordinator, diagnosis.snapshot, authority.problems(etcd), made=authority.kinds(etcd)
+            )
+            obstacles += [problem for problem in problems if problem.host == facts.name]
+    unfit = {problem.host for problem in obstacles}
+    if not unfit or unfit == set(diagnosis.members):
+        return diagnosis  # The steps report the obstacles.
+    without = decide_again(run.without_joiners(unfit))
+    if not without.acts or unfit & set(without.members):
+        return diagnosis
+    return replace(without, left_out=tuple(obstacles))
 
 
 def find_obstacles(run: Run, name: str) -> Iterator[Problem]:

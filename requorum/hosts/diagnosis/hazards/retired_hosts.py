@@ -5,6 +5,7 @@ Invariant: `--lost` and `--replace` alone drop no write that the survey has read
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 
 from requorum.common import invocation
@@ -43,19 +44,23 @@ def list_newer_copies(host: HostFacts | HostWithoutMember, survey: Survey) -> li
     return [copy for copy in counted if not clusters or copy.data.cluster_id in (None, *clusters)]
 
 
-def find_retired_hosts_ahead(inventory: Inventory, survey: Survey, *, final_revision: int | None) -> list[Problem]:
+def find_retired_hosts_ahead(
+    inventory: Inventory, survey: Survey, *, final_revision: int | None, discarded: Collection[str] = ()
+) -> list[Problem]:
     """Return the choice between a salvage and the loss of the writes that only such hosts have.
 
     Args:
         final_revision: The members' revision, if nothing can have been committed without them. A copy that has not gone
             beyond it has only writes that no client saw succeed.
+        discarded: The hosts whose data directory has another history, such as that of a cluster which they bootstrapped.
     """
     has_begun = any(facts.marker for facts in reached_hosts(survey))
     if inventory.consent.allows(LossKind.DAMAGED_MEMBER, is_remembered=has_begun):
         return []
     given_up = [facts for facts in reached_hosts(survey) if inventory.consent.gives_up_unreadable(facts.name)]
     # Beside a member's own data, a copy is what an earlier repair has left.
-    hosts: list[HostFacts | HostWithoutMember] = [*list_leftovers(survey), *filter(is_empty_host, given_up)]
+    hosts: list[HostFacts | HostWithoutMember] = [*list_leftovers(survey)]
+    hosts += [facts for facts in given_up if is_empty_host(facts) or facts.name in discarded]
     problems = []
     for host in hosts:
         for copy in list_newer_copies(host, survey):

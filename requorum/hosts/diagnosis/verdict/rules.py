@@ -286,8 +286,9 @@ def data_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
 def lost_host_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse to remove the member of a lost host that has readable writes which the quorum lacks."""
     leaving = {member.host for member in quorum.to_remove}
-    problems = find_retired_hosts_ahead(quorum.hosts.inventory, quorum.hosts.survey, final_revision=None)
-    return [problem for problem in problems if problem.host in leaving]
+    hosts = quorum.hosts
+    problems = find_retired_hosts_ahead(hosts.inventory, hosts.survey, final_revision=None, discarded=hosts.discarded)
+    return [problem for problem in problems if problem.host in (*leaving, *hosts.discarded)]
 
 
 def members_differ(quorum: Quorum) -> list[Problem]:
@@ -483,7 +484,7 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     evidence = Evidence.DAMAGED_DATA if damaged else Evidence.MISSING_DATA
     return [
         *_find_misplaced_data(hosts, hosts.not_stale),
-        *find_retired_hosts_ahead(hosts.inventory, hosts.survey, final_revision=None),
+        *find_retired_hosts_ahead(hosts.inventory, hosts.survey, final_revision=None, discarded=hosts.discarded),
         Problem("no-usable-data", "", summary, evidence=evidence).offering(REBUILD, remedy),
         *connection_problems(hosts.survey),
     ]
@@ -511,7 +512,10 @@ def retired_host_ahead(outage: Outage) -> list[Problem]:
     """Refuse to continue without the readable writes of a lost host, until the operator has chosen."""
     revision = max(candidate.revision for candidate in outage.hosts.candidates)
     final_revision = revision if outage.has_every_commit else None
-    return find_retired_hosts_ahead(outage.hosts.inventory, outage.survey, final_revision=final_revision)
+    hosts = outage.hosts
+    return find_retired_hosts_ahead(
+        hosts.inventory, outage.survey, final_revision=final_revision, discarded=hosts.discarded
+    )
 
 
 def voter_may_be_running(outage: Outage) -> list[Problem]:

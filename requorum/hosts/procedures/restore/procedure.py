@@ -354,6 +354,7 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
     yield from consequences.without_member(run)
     fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]
     yield from consequences.about(fenced, "Fence", consequences.FENCE_NOTICE)
+    yield from consequences.describe_left_out(run.current_diagnosis)
 
 
 def _as_text(moment: float | None) -> str:

@@ -11,9 +11,12 @@ import pytest
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.request import Request
 from requorum.hosts.diagnosis.preflight.hosts import check_host, foreign_ports
+from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.consequences import membership_changes
+from requorum.hosts.procedures.joiners import leave_out_unfit
 from requorum.hosts.procedures.registry import uncorrected
+from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
@@ -40,6 +43,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
+from tests.unit.hosts.procedures.restore.restores import SNAPSHOT
 
 OBSTACLES = {
     "etcd-version-mismatch": {"etcd_version": "3.5.16"},
@@ -189,3 +193,16 @@ def test_an_interrupted_recovery_is_finished_without_the_host(examine):
     serving = (healthy(n, members(0, 1), marker=marker) for n in (0, 1))
     found = examine(*serving, having(emptied(2, fenced=True, marker=marker), **NEWER)).current_diagnosis
     assert (found.verdict, found.acts, found.joiners, found.missing) == (Verdict.UNFINISHED, True, (), names(2))
+
+
+@pytest.mark.parametrize(("unfit", "restored"), [((2,), (0, 1)), ((0, 1, 2), (0, 1, 2))], ids=["one", "all"])
+def test_a_restore_leaves_out_an_emptied_host_that_cannot_start(tmp_path, unfit, restored):
+    def decide(run):
+        diagnosis = diagnose_restore(run.inventory, run.survey, SNAPSHOT)
+        return diagnosis.with_plan(RestorePlan(diagnosis.restore, SNAPSHOT))
+
+    hosts = [having(emptied(n), data_free=0) if n in unfit else having(emptied(n)) for n in range(3)]
+    run = Run("plan", inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
+    diagnosis = leave_out_unfit(run, decide(run), decide)
+    assert (diagnosis.members, diagnosis.others) == (names(*restored), names(0, 1, 2))
+    assert {problem.host for problem in diagnosis.left_out} == set(names(0, 1, 2)) - set(names(*restored))

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from requorum.common.decisions import Decisions
+from requorum.hosts.diagnosis.assessment.means import REPLACE, Means
 from requorum.hosts.diagnosis.hazards.retired_hosts import find_retired_hosts_ahead, list_leftovers
+from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.without_member import HostWithoutMember
-from tests.unit.builders import CLUSTER, data, inventory, name, stopped, survey
+from requorum.inventory.decisions import with_decisions
+from tests.unit.builders import CLUSTER, data, emptied, healthy, inventory, leaderless, name, stopped, survey
+from tests.unit.hosts.diagnosis.hazards.nearby_copies import BAK, wal_data
+from tests.unit.hosts.diagnosis.rivals import blank
 
 
 def with_retired_host(cluster=CLUSTER, writes=7):
@@ -37,3 +46,20 @@ def test_the_offered_salvage_accepts_that_it_has_only_one_wal():
 def test_a_snapshot_that_has_the_writes_loses_none_of_them():
     assert list_leftovers(with_retired_host(), restored_revision=56)
     assert not list_leftovers(with_retired_host(), restored_revision=58)
+
+
+@pytest.mark.parametrize("flags", [Decisions(lost=(name(1),)), Decisions(replace=(name(1),))], ids=str)
+@pytest.mark.parametrize("has_quorum", [False, True])
+def test_a_copy_counts_on_a_host_that_has_bootstrapped_an_empty_cluster(flags: Decisions, has_quorum: bool):
+    newer = wal_data(1, last=(2, 110), commit=110, consistent=110, revision=60)
+    copy = NearbyData(BAK, newer, extra=ExtraWrites(10, False, ("/app/k51",), 9))
+    host = blank(1, 0xD1)
+    host = replace(host, machine=replace(host.machine, nearby_data=(BAK,)), left_behind=(copy,))
+    first, last = (healthy(0), healthy(2)) if has_quorum else (leaderless(0, wal_data(0)), emptied(2))
+
+    def diagnose_with(decisions: Decisions):
+        means = Means(repairs=frozenset({START, REPLACE}))
+        return diagnose(with_decisions(inventory(), decisions), survey(first, host, last), means=means)
+
+    assert [problem.code for problem in diagnose_with(flags).problems] == ["damaged-member-ahead"]
+    assert diagnose_with(flags | Decisions(accept_loss=True)).acts
