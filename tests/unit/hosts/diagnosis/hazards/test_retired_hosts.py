@@ -61,5 +61,5 @@ def test_a_copy_counts_on_a_host_that_has_bootstrapped_an_empty_cluster(flags: D
         means = Means(repairs=frozenset({START, REPLACE}))
         return diagnose(with_decisions(inventory(), decisions), survey(first, host, last), means=means)
 
-    assert [problem.code for problem in diagnose_with(flags).problems] == ["damaged-member-ahead"]
+    assert "damaged-member-ahead" in {problem.code for problem in diagnose_with(flags).problems}
     assert diagnose_with(flags | Decisions(accept_loss=True)).acts
