@@ -213,12 +213,13 @@ def test_resumed_run_restarts_every_flanneld(flannel3: Lab, point: str, how: str
     assert not set(started) & set(now), "every flanneld must have been restarted"
 
 
-def test_malformed_flannel_config_is_refused(flannel3: Lab) -> None:
-    """It fails the survey, before there is a verdict."""
+def test_malformed_flannel_config_does_not_block_the_recovery(flannel3: Lab) -> None:
     lab = flannel3
-    broken(lab, lost_hosts(lab), "destroyed")
+    writes = broken(lab, lost_hosts(lab), "destroyed")
     lab.run(lab.hosts[0], f"cat > {flannel.CONF}", stdin='# mine\nFLANNEL_ETCD_ENDPOINTS="https://etcd-0\n')
-    refused(lab, "", [f"{flannel.CONF}, line 2: expected a closing", lab.hosts[0].name])
+    says = [f"{flannel.CONF}, line 2: expected a closing", "does not edit or restart that client"]
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab, writes)
 
 
 @pytest.mark.full

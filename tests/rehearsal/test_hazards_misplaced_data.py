@@ -57,7 +57,8 @@ def _behind(lab: Lab) -> list[Write]:
 def _follow(lab: Lab, refusal: Done, writes: list[Write]) -> None:
     """Add the flag that a refusal prints, and assert that this ends the outage without a loss."""
     [survivor] = set(re.findall(r"--survivor ([\w.-]+)", refusal.flat))
-    assert "--accept-loss" not in refusal.output
+    [recommended] = re.findall(r"pytest runbook/ .*--survivor .*", refusal.output)
+    assert "--accept-loss" not in recommended
     done = run(lab, "--survivor", survivor)
     assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=["member.bak will be copied"])
     assert_cluster_complete(lab, writes)
@@ -176,7 +177,7 @@ LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fa
         ),
         pytest.param(LINK, "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
         pytest.param(f"{LINK}; mkdir /fast/wal", "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
-        pytest.param("mv /var/lib/etcd/member/wal /root/", "Find its WAL and put it back into", marks=full),
+        pytest.param("mv /var/lib/etcd/member/wal /root/", "put it back into /var/lib/etcd/member/wal", marks=full),
     ],
     ids=["mount", "link", "empty", "none"],
 )

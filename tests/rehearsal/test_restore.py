@@ -86,9 +86,8 @@ def test_an_emptied_host_that_cannot_start_is_left_out_and_joins_later(lab3: Lab
     lab3.run("etcd-2", "mv /etc/etcd/peer.key /root/ && mv /etc/etcd/server.key /root/")
     done = run(lab3, "--restore", str(backup))
     assert (done.exit, "2 of 3 members" in done.flat) == (0, True), done.output
-    print(done.output[-1500:])
     lab3.run("etcd-2", "mv /root/peer.key /root/server.key /etc/etcd/")
-    assert_succeeded(run(lab3), "3 of 3 members")
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_restored(lab3, original)
 
 
