@@ -296,13 +296,20 @@ def test_a_lagging_member_beside_each_fault(state):
 
 @pytest.mark.parametrize("kind", CANNOT_START)
 @pytest.mark.parametrize("third", ["empty", "bootstrapped"])
-@pytest.mark.parametrize("given", [UNDECIDED, Decisions(lost=("etcd-2.example.com",))])
-def test_damaged_data_that_is_ahead_is_salvaged(kind, third, given):
+def test_damaged_data_that_is_ahead_is_salvaged(kind, third):
     state = f"{third} lagging {kind} PURGED"
-    first = recover(state, given)
+    first = recover(state, UNDECIDED)
     assert first.asked == Decisions(survivor="etcd-2.example.com")
     assert re.search(r"loses 10 (keys|writes) that only", " ".join(first.messages))
     assert follow(World(state), first).salvages
+
+
+@pytest.mark.parametrize("kind", CANNOT_START)
+@pytest.mark.parametrize("third", ["empty", "bootstrapped"])
+def test_damaged_data_of_a_lost_host_is_salvaged_without_starting_it(kind, third):
+    first = recover(f"{third} lagging {kind} PURGED", Decisions(lost=("etcd-2.example.com",)))
+    assert first.asked == UNDECIDED, "`--survivor` would start the host"
+    assert re.search(r"(?s)loses 10 (keys|writes) that only.*--to-revision.latest", " ".join(first.messages))
 
 
 @pytest.mark.parametrize("option", ["", "PURGED"])

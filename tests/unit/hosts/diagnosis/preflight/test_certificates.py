@@ -150,7 +150,7 @@ def test_reissue_is_offered_if_it_would_help(unusable: object) -> None:
 
     def offers(survivor: HostFacts, found: HostFacts) -> list[str]:
         known = {one.name: one for one in (survivor, found)}
-        diagnosis = SimpleNamespace(survivor=survivor.name)
+        diagnosis = SimpleNamespace(survivor=survivor.name, joiners=(found.name,), restore=None)
         fields = {"reached": known, "survey": known, "remotes": dict.fromkeys(known), "current_diagnosis": diagnosis}
         run = cast("Run", SimpleNamespace(orders=list, **fields))
         problems = Authority(run).problems(EtcdMember(run, found.name))
