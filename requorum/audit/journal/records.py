@@ -656,6 +656,16 @@ class Ended:
     """Why the seal is not signed, as a sentence. Both fields are empty in versions that wrote no seal."""
     bump: int | None = None
     """How far a finished restore or forced start has raised the revision; None for any other run."""
+    state: str = ""
+    """The state of the cluster when the run began, in a sentence. This field and the next four are empty before 0.9.0."""
+    causes: tuple[str, ...] = ()
+    """What to act on first. Each begins with its problem code in square brackets, if it has one."""
+    also: str = ""
+    """A sentence that names the problems which do not follow from those causes."""
+    next_step: str = ""
+    """What to do before `next_command`, or in place of it. Indented lines are commands."""
+    next_command: str = ""
+    """The one command to run next."""
 
 
 Record = (
