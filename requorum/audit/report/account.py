@@ -184,14 +184,18 @@ def _count_unverified_seconds(run: RunOutline) -> float:
     return 0
 
 
-def _describe_time_without_writes(recovery: Recovery, seconds: float) -> str:
+def _describe_time_without_writes(recovery: Recovery, conclusion: Conclusion, seconds: float) -> str:
     """Return that time, and why it may have been longer."""
     if not _is_lower_bound(recovery):
         return f"Writes were impossible for about {whole_seconds(seconds)}."
+    lower_bound = f"Writes were impossible for at least {whole_seconds(seconds)}."
+    # The run itself has stopped the cluster, so the start is known. Journals without a briefing keep their old summary.
+    if conclusion.briefing and recovery.outages and recovery.outages[0].is_intended:
+        return lower_bound
     reason = "The start of that time was not recorded."
     if _is_start_known(recovery):
         reason = "They may have been possible some time before one was verified."
-    return f"Writes were impossible for at least {whole_seconds(seconds)}. {reason}"
+    return f"{lower_bound} {reason}"
 
 
 def _is_start_known(recovery: Recovery) -> bool:
@@ -211,7 +215,7 @@ def _is_over(
         return None
     detail = ""
     if seconds is not None:
-        detail = _describe_time_without_writes(recovery, seconds)
+        detail = _describe_time_without_writes(recovery, conclusion, seconds)
     elif recovery.is_complete and found_quorum(first):
         detail = "No survey found the cluster without quorum."
     elif report.effective_changes:
@@ -256,6 +260,11 @@ def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks
             headline = f"Resume the {report.terms.confirmed}"
         elif conclusion.headline in ("INTERRUPTED", "NOT CONFIRMED"):
             headline = "Repeat the command"
+        elif conclusion.briefing and conclusion.briefing.has_next_step and report.run and report.run.mode == "checks":
+            # Repeating a check repairs nothing.
+            headline = "Take the next step"
+            command = f"  {conclusion.next_command}" if conclusion.next_command else ""
+            details += filter(None, (conclusion.briefing.next_step, command))
         if conclusion.codes:
             details.insert(0, f"Problems: {', '.join(conclusion.codes)}.")
         return Answer(label, headline, "\n".join(details), "bad")
@@ -263,7 +272,7 @@ def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks
         return Answer(label, plural(len(tasks), "task"), "\n".join(details), "warn")
     if conclusion.tone == "warn":
         return Answer(label, "Read the warning", conclusion.explanation, "warn")
-    if conclusion.next_command:
+    if conclusion.leads_to_recovery:
         return Answer(label, f"Run the {report.terms.noun}", tone="warn")
     if report.terms.is_rollback and report.effective_changes and _had_fault(first):
         return Answer(label, "Repair the cluster", "It is as it was before the rolled-back run.", "warn")

@@ -17,9 +17,26 @@ INTERRUPTED = "interrupted"
 REFUSED = "refused"
 """The outcome class of a run that did not start, or that a precondition stopped before any change."""
 
+_ACCEPTS_WRITES = "The cluster accepts writes."
+
 Tone = Literal["good", "warn", "bad"]
 _Outcome = tuple[Tone, str, str, str]
 """The tone, headline, state and explanation of a `Conclusion`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Briefing:
+    """What the terminal has shown as the state, its cause and the next step. `Ended` describes the fields."""
+
+    state: str
+    causes: tuple[str, ...]
+    also: str
+    next_step: str
+    next_command: str
+
+    @property
+    def has_next_step(self) -> bool:
+        return bool(self.next_step or self.next_command)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +47,16 @@ class Conclusion:
     state: str
     """What was changed, or how many members are healthy."""
     explanation: str
-    """What the outcome means for the operator, in full sentences."""
+    """What the outcome means for the operator, in full sentences. Empty if `briefing` says it all."""
+    briefing: Briefing | None
+    """None for a killed run, a broken journal, or a journal from before 0.9.0."""
     advice: tuple[str, ...]
     """The remedies of a run that did not succeed. An entry may have several lines."""
     codes: tuple[str, ...]
     """The codes of the problems that stopped the run."""
     next_command: str
+    leads_to_recovery: bool
+    """The run has only shown that a recovery is needed and possible."""
     stopped_by: tuple[StepReport, ...]
     """The steps that failed or were interrupted."""
     last_finished: StepReport | None
@@ -63,15 +84,26 @@ def conclude(report: Report) -> Conclusion:
     if report.run and ABORT_TOO_LATE in codes:
         explanation = "The recovery can no longer be rolled back. Finish it with the command below."
         next_command = invocation.as_recovery(report.run.argv)
+    leads_to_recovery = tone == "good" and bool(next_command)
+    briefing = _read_briefing(report)
+    if briefing and briefing.has_next_step:
+        next_command = briefing.next_command
+        # The explanation must not give a second instruction.
+        if tone == "bad":
+            explanation = ""
+        elif report.ended and report.ended.awaits and report.ended.healthy:
+            explanation = _ACCEPTS_WRITES
     finished = [step for step in report.steps if step.ended and step.outcome == "passed"]
     return Conclusion(
         tone=tone,
         headline=headline,
         state=state,
         explanation=explanation,
+        briefing=briefing,
         advice=advice,
         codes=codes,
         next_command=next_command,
+        leads_to_recovery=leads_to_recovery,
         stopped_by=stopped_by,
         last_finished=max(finished, key=lambda step: step.record, default=None),
         unknown=report.unknown_changes,
@@ -84,6 +116,16 @@ def conclude(report: Report) -> Conclusion:
 def rerun_command(run: Run) -> str:
     """Return the operator's command, ready to paste."""
     return invocation.repeated(run.argv)
+
+
+def _read_briefing(report: Report) -> Briefing | None:
+    ended = report.ended
+    if ended is None or report.chain.fault:
+        return None
+    briefing = Briefing(ended.state, ended.causes, ended.also, ended.next_step, ended.next_command)
+    if briefing.state or briefing.causes or briefing.also or briefing.has_next_step:
+        return briefing
+    return None
 
 
 def _outcome(report: Report, stopped_by: tuple[StepReport, ...]) -> _Outcome:
@@ -148,7 +190,7 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
         return "warn", done if changed else "COMPLETED", "member health not checked", explanation
     members = f"{len(ended.healthy)} of {total} members healthy"
     if ended.missing or ended.awaits:
-        explanation = f"The cluster accepts writes. {_as_sentence(ended.awaits)}".strip()
+        explanation = f"{_ACCEPTS_WRITES} {_as_sentence(ended.awaits)}".strip()
         return "warn", done if changed else "SERVING", members, explanation
     if changed:
         remaining = "Complete the manual tasks below." if ended.by_hand else "Nothing is left to do."

@@ -34,6 +34,7 @@ from requorum.common import text, times
 
 _CODE = re.compile(r"(?<=^  )(.+)|(?<!`)`([^`\n]+)`(?!`)", re.MULTILINE)
 """An indented line, which is a command and keeps any backticks, or a phrase in backticks."""
+_PROBLEM_CODE = re.compile(r"\[([a-z0-9-]+)\] ")
 _EVENT_KINDS = {
     CommandReport: "commands",
     ChangeReport: "change",
@@ -49,10 +50,11 @@ def render_page(report: Report, *, is_sealed: bool = True) -> str:
     template = _environment().get_template("report.html.j2")
     account = account_of(report)
     recovery = account.recovery
+    is_outage_stated = "is_over" in account.answers and account.seconds_without_writes is not None
     return template.render(
         report=report,
         recovery=recovery,
-        facts=key_facts(report, recovery),
+        facts=key_facts(report, recovery, is_outage_stated=is_outage_stated),
         timeline=timeline_of(report, recovery),
         account=account,
         conclusion=account.conclusion,
@@ -85,6 +87,7 @@ def _environment() -> Environment:
     environment.filters.update(
         visible=text.visible,
         prose=_prose,
+        cause=_cause,
         host=describe_host,
         excerpt=text.excerpt,
         shorten=text.shorten,
@@ -116,6 +119,14 @@ def _prose(message: str) -> Markup:
     """Escape a message, and show its commands and names as code."""
     escaped = str(escape(text.visible(message)))
     return Markup(_CODE.sub(lambda found: f"<code>{found[1] or found[2]}</code>", escaped))
+
+
+def _cause(message: str) -> Markup:
+    """Escape a cause, and move its problem code to the end, where it does not hold up a reader who does not know it."""
+    code = _PROBLEM_CODE.match(message)
+    if code is None:
+        return _prose(message)
+    return Markup('{} <code class="code">{}</code>').format(_prose(message[code.end() :]), code[1])
 
 
 def _css_string(value: str) -> Markup:

@@ -25,12 +25,15 @@ class Fact:
     """A broad fact takes two columns."""
 
 
-def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
-    """Return the facts for the top of the page, the most important first."""
+def key_facts(report: Report, recovery: Recovery, *, is_outage_stated: bool = False) -> list[Fact]:
+    """Return the facts for the top of the page, the most important first.
+
+    With `is_outage_stated`, the account already says how long writes were impossible, so no second length is given.
+    """
     if report.run is None:
         return []
     facts = [
-        *_time_without_quorum(report, recovery),
+        *_time_without_quorum(report, recovery, is_outage_stated=is_outage_stated),
         *(_snapshot(report) if report.is_restore else _survivor(report, recovery)),
         *(Fact("Repair", repair.title, "\n".join(repair.hosts)) for repair in report.repairs),
         *_point_of_no_return(report, recovery),
@@ -53,7 +56,7 @@ def absence(run: RunOutline) -> str:
     }.get(run.availability, "")
 
 
-def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
+def _time_without_quorum(report: Report, recovery: Recovery, *, is_outage_stated: bool) -> Iterator[Fact]:
     label = "Time without quorum"
     if not recovery.outages:
         if not recovery.is_complete:
@@ -76,6 +79,9 @@ def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
     several = f" This is the sum of {len(recovery.outages)} periods." if len(recovery.outages) > 1 else ""
     prefix = "about" if recovery.accuracy == "estimated" else "at least"
     value = f"{prefix} {whole_seconds(recovery.seconds_without_quorum or 0)}" if recovery.accuracy else "unknown"
+    if is_outage_stated and len(recovery.outages) == 1 and last.end == "write":
+        since = f"from {clock(first.began)} " if first.is_intended or first.is_start_estimated else ""
+        value = f"{since}until {_time_after(first.began, last.ended)}"
     yield Fact(label, value, f"{start} {end}{several}", style="broad")
 
 

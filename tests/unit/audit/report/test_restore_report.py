@@ -107,6 +107,15 @@ def test_a_healthy_cluster_has_quorum_until_a_majority_is_fenced(
     assert facts(restored(tmp_path, (state,) * 3))["Time without quorum"].value == value
 
 
+def test_the_outage_has_one_length_and_a_known_start(tmp_path: Path) -> None:
+    report = restored(tmp_path, ("serving",) * 3)
+    report.ended = replace(report.ended, state="Cluster prod is healthy.")
+    page = render_page(report).partition('<section id="timeline">')[0]
+    assert len(re.findall(r"at least \d+ s", page)) == 1
+    assert "The restore stopped the cluster at" in page
+    assert "not recorded" not in page
+
+
 @pytest.mark.parametrize(("to_revision", "words"), [("", "not copied"), ("latest", "is backed up")])
 def test_only_a_plain_restore_makes_no_copy(tmp_path: Path, to_revision: str, words: str) -> None:
     report = write_run(tmp_path, FIRST, survey(verdict="restore"), [(0, replace(SNAPSHOT, to_revision=to_revision))])
