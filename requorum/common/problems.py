@@ -25,6 +25,7 @@ BUG_REPORT = (
     "Look through them first. The run directory can hold secrets: never send its backup/, which has data and private keys."
 )
 
+_BULLET = "- "
 _WITHHELD = "Nothing shows that giving up a member or its data would help, so no command is recommended for that."
 
 
@@ -106,3 +107,29 @@ class RefusalError(Exception):
 def refuse_if(problems: Iterable[Problem], *, may_pass: bool = False) -> None:
     if listed := list(problems):
         raise RefusalError(listed, may_pass=may_pass)
+
+
+def describe_by_host(problems: Iterable[Problem]) -> dict[str, str]:
+    """Return the problems of each host as text, with each summary and each remedy once. Several problems form a list."""
+    problems_by_host: dict[str, list[Problem]] = {}
+    for problem in problems:
+        problems_by_host.setdefault(problem.host, []).append(problem)
+    return {host: _describe_all(own) for host, own in problems_by_host.items()}
+
+
+def _describe_all(problems: Sequence[Problem]) -> str:
+    is_list = len({problem.summary for problem in problems}) > 1
+    summaries_by_remedy: dict[str, list[str]] = {}
+    for problem in problems:
+        summary = f"{_BULLET}{problem.summary}" if is_list else problem.summary
+        summaries_by_remedy.setdefault(problem.remedy, []).append(summary)
+    texts = []
+    for remedy, summaries in summaries_by_remedy.items():
+        texts += [*summaries, remedy]
+    return "\n".join(text for text in dict.fromkeys(texts) if text)
+
+
+def introduce(heading: str, description: str) -> str:
+    """Return a description from `describe_by_host` after a heading. A list begins on a new line."""
+    separator = "\n" if description.startswith(_BULLET) else " "
+    return f"{heading}{separator}{description}"

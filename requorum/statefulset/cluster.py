@@ -9,6 +9,7 @@ from pathlib import Path
 from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
 from requorum.common import invocation
+from requorum.common.problems import describe_by_host, introduce
 from requorum.common.request import Request
 from requorum.common.wording import lines
 from requorum.inventory import Inventory
@@ -186,7 +187,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
 
     def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
         work = self.run.work
-        reasons = [lines(f"Left out {problem.host}: {problem.summary}", problem.remedy) for problem in work.left_out]
+        reasons = [introduce(f"Left out {pod}:", text) for pod, text in describe_by_host(work.left_out).items()]
         if work.fenced:
             return [*reasons, f"Requorum has fenced {', '.join(work.fenced)}."]
         return [*reasons, f"Run the recovery again once {', '.join(missing)} can run."] if missing else []

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common import invocation
+from requorum.common.problems import describe_by_host, introduce
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.postponed import FENCE, JOIN, Postponed, left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -44,19 +45,16 @@ def describe_undone(run: Run) -> list[str]:
 def _describe_left_out(run: Run) -> list[str]:
     diagnosis = run.current_diagnosis
     postponed = diagnosis.plan(Postponed)
-    hosts_by_reason: dict[str, list[str]] = {}
-    for problem in diagnosis.left_out:
-        hosts_by_reason.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
-    # Once a host has a known fault, the further steps that fail there would only repeat it.
-    explained = {problem.host for problem in diagnosis.left_out}
+    reason_by_host = describe_by_host(diagnosis.left_out)
     for work in postponed.work:
-        if work.subject in (JOIN, FENCE) and work.host not in explained:
-            explained.add(work.host)
-            hosts_by_reason.setdefault(work.reason, []).append(work.host)
-    lines = []
-    for reason, names in hosts_by_reason.items():
-        if joiners := [name for name in names if may_join(run.inventory, name)]:
-            lines.append(f"Left out {short_names(joiners, run)}: {reason}")
+        # Once a host has a known fault, the further steps that fail there would only repeat it.
+        if work.subject in (JOIN, FENCE):
+            reason_by_host.setdefault(work.host, work.reason)
+    hosts_by_reason: dict[str, list[str]] = {}
+    for host, reason in reason_by_host.items():
+        if may_join(run.inventory, host):
+            hosts_by_reason.setdefault(reason, []).append(host)
+    lines = [introduce(f"Left out {short_names(names, run)}:", reason) for reason, names in hosts_by_reason.items()]
     if unfenced := unique(postponed.hosts(FENCE)):
         lines.append(f"etcd is stopped but NOT FENCED on {short_names(unfenced, run)}. Do not start it there by hand.")
     return lines

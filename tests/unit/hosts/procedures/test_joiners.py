@@ -9,9 +9,11 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.problems import Problem, describe_by_host
 from requorum.common.request import Request
 from requorum.hosts.diagnosis.preflight.hosts import check_host, foreign_ports
 from requorum.hosts.diagnosis.restores import RestorePlan
+from requorum.hosts.plugin.outcome import describe_awaited
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.consequences import membership_changes
 from requorum.hosts.procedures.joiners import leave_out_unfit
@@ -110,6 +112,21 @@ def test_the_confirmation_and_the_result_say_why(examine):
     ended = outcome(run, final, stopped=False)
     assert (ended.exit, ended.missing) == (0, names(2))
     assert f"Left out etcd-2: {reason}\nInstall etcd 3.4 on this host." in ended.awaits
+
+
+def test_a_host_with_several_problems_is_named_once(examine):
+    run = examine(leaderless(0), having(emptied(1)), having(emptied(2), **NEWER, missing=("tar",)))
+    problems = run.current_diagnosis.left_out
+    assert len(problems) == 2
+    lines = describe_awaited(run, replace(run.diagnosis, joiners=()), names(2))[0].splitlines()
+    assert lines[0] == "Left out etcd-2:"
+    assert lines[1:] == [line for problem in problems for line in f"- {problem.summary}\n{problem.remedy}".splitlines()]
+
+
+def test_a_remedy_follows_all_the_problems_that_share_it():
+    faults = [("A.", "Restore it."), ("B.", "Free space."), ("C.", "Restore it."), ("A.", "Restore it.")]
+    described = describe_by_host(Problem("code", name(2), summary, remedy) for summary, remedy in faults)
+    assert described == {name(2): "- A.\n- C.\nRestore it.\n- B.\nFree space."}
 
 
 def test_a_host_without_its_disk_is_left_out_only_if_it_is_declared_lost(examine):
