@@ -26,7 +26,6 @@ from requorum.api import (
     check_wal_unchanged,
     commit_wal_advice,
     compare_with_backup,
-    do_not_force_advice,
     is_restarted_later,
     liveness_probe,
     not_compared_note,
@@ -54,9 +53,7 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     begin_probe(cluster)
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
-    with precondition(
-        "quorum is still lost, and the survivor is still the best choice", otherwise=do_not_force_advice()
-    ):
+    with precondition("quorum is still lost, and the survivor is still the best choice"):
         diagnosis = cluster.diagnose_again()
         require(check_verdict(diagnosis, Verdict.LOST, survivor=host.name))
     with precondition("no host has come back since the survey", otherwise="Rerun. The new run fences that host first."):

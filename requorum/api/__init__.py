@@ -125,6 +125,7 @@ from requorum.hosts.recovery.joins.stale_members import (
     begin_probe,
     check_no_data_returned,
     check_none_returned,
+    check_quorum_not_regained,
     check_quorum_still_lost,
     check_unreachable_stopped,
     compare_stale_member,
@@ -195,16 +196,21 @@ else:
 
 def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:
     """Return a problem unless the diagnosis has the expected verdict and, if one is given, this survivor."""
+    if expected is Verdict.LOST and (regained := check_quorum_not_regained(diagnosis, "verdict-unexpected")):
+        return regained
     if diagnosis.verdict is not expected:
         headline = f"The verdict is {diagnosis.verdict.value}, not {expected.value}."
     elif survivor and diagnosis.survivor != survivor:
         headline = f"The survivor is now {diagnosis.survivor or 'undetermined'}, not {survivor}."
     else:
         return []
+    advice = list(diagnosis.advice)
+    if expected is Verdict.LOST:
+        advice.append(do_not_force_advice())
     return [
         *diagnosis.plan(Repairable).faults,
         *diagnosis.plan(Performance).speed.failures,
-        Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(diagnosis.advice)),
+        Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(advice)),
     ]
 
 
@@ -248,5 +254,13 @@ def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
 
 
 # Every name above belongs to the step API, except those that are imported only for this module's own functions.
-_INTERNAL = {"Collection", "MissingFactError", "Repairable", "TYPE_CHECKING", "annotations", "check_restorable"}
+_INTERNAL = {
+    "Collection",
+    "MissingFactError",
+    "Repairable",
+    "TYPE_CHECKING",
+    "annotations",
+    "check_quorum_not_regained",
+    "check_restorable",
+}
 __all__ = [name for name in (*dir(), *_SUBJECTS) if not name.startswith("_") and name not in _INTERNAL]

@@ -54,10 +54,14 @@ def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) ->
     assert left_behind(lab) == []
 
 
-def assert_refuses_to_force(done: Done, *says: str) -> None:
-    """Assert that the run stopped before the forced start, and said what to do."""
-    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[*says, DO_NOT_FORCE])
+def assert_stops_before_force(done: Done, *says: str) -> None:
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=list(says))
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
+
+
+def assert_refuses_to_force(done: Done, *says: str) -> None:
+    """Assert that the run stopped before the forced start although there is no quorum, and said what to do."""
+    assert_stops_before_force(done, *says, DO_NOT_FORCE)
 
 
 # Before the forced start
@@ -100,6 +104,7 @@ def test_between_an_interrupted_run_and_the_next(
         assert_cluster_complete(lab3, writes, [SURVIVOR, *back])
 
 
+REGAINED = "has regained quorum"
 STILL_LOST = "quorum is still lost, and the survivor is still the best choice"
 
 
@@ -116,7 +121,7 @@ def test_before_the_first_backup(lab3: Lab, tmp_path: Path) -> None:
 
     at = f"test_write_marker[{SURVIVOR}.example.com] change 1"
     done = run_with_pause(lab3, at, boot, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, STILL_LOST)
+    assert_stops_before_force(done, STILL_LOST, REGAINED)
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(again)
@@ -134,7 +139,7 @@ def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
 
     at = f"{step}[{SURVIVOR}.example.com] change 1"
     done = run_with_pause(lab3, at, back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, STILL_LOST)
+    assert_stops_before_force(done, STILL_LOST, REGAINED)
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished")
     assert_never_forced(again)
@@ -153,7 +158,7 @@ def test_writes_before_the_backup_are_not_blamed_on_the_disk(lab3: Lab, tmp_path
 
     at = f"test_back_up_data[{SURVIVOR}.example.com] change 1"
     done = run_with_pause(lab3, at, back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no quorum has returned", "The survey read", "The verdict is now")
+    assert_stops_before_force(done, "no quorum has returned", "The survey read", REGAINED)
     assert "Check the disk" not in done.flat
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished")
@@ -221,7 +226,7 @@ def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> Non
     """They form a quorum without the survivor, which is stopped and may already have had its WAL committed."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reachable over SSH")
+    assert_stops_before_force(done, "no unreachable host has come back")  # They may not have elected a leader yet.
     lab3.wait_healthy(LOST)
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -263,7 +268,7 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
         lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
 
     done = run_with_pause(lab, "test_fence[etcd-1.example.com] read 1", back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "FAILED   30", "quorum has not returned since the survey")
+    assert_stops_before_force(done, "FAILED   30", "quorum has not returned since the survey")
     lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
     lab.boot("etcd-3", "etcd-4")
     assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED])
@@ -289,7 +294,7 @@ def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp
         writes.extend(written(lab3, later, LOST) if later else ())
 
     done = run_with_pause(lab3, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: unfinished")
+    assert_stops_before_force(done, "no unreachable host has come back", REGAINED)
     assert is_down(lab3)
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])

@@ -50,6 +50,7 @@ from requorum.remote.dialler import BRIEF_SECONDS, Dialler
 from requorum.remote.endpoint import resolve
 from requorum.remote.probes import ports
 from requorum.remote.probes.database import read_database
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.unknown import UnreachableHost, as_unreachable
 from requorum.run.verdict import Verdict
 
@@ -196,7 +197,25 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
     return [Problem("data-returned", "", summary, remedy)]
 
 
+def check_quorum_not_regained(diagnosis: Diagnosis, code: str, signs: Sequence[str] = ()) -> list[Problem]:
+    """Return the good news that quorum is back, if it is. It is a problem, because it must stop a forced start.
+
+    Args:
+        code: the problem's code.
+        signs: what has led to the new survey.
+    """
+    has_quorum = diagnosis.verdict in (Verdict.HEALTHY, Verdict.DEGRADED, Verdict.UNFINISHED) and not diagnosis.down
+    # A quorum that is in doubt, such as that of an empty cluster, is no good news.
+    if not has_quorum or diagnosis.problems or diagnosis.never_written:
+        return []
+    news = "The cluster has regained quorum by itself, so this run has stopped without forcing a new cluster."
+    remedy = "Run the same command again. It keeps the running cluster, and finishes what is left."
+    return [Problem(code, "", "\n".join([news, *signs]), remedy)]
+
+
 def _verdict_changed(diagnosis: HostDiagnosis, cause: Sequence[str] = ()) -> Problem:
+    if regained := check_quorum_not_regained(diagnosis, "verdict-changed", cause[:1]):
+        return regained[0]
     lines = [
         *cause,
         f"The verdict is now: {diagnosis.reported_verdict.value}.",

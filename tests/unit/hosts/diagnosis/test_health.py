@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.api import Verdict, check_same_member_list, check_verdict, loopback_note
+from requorum.api import Verdict, check_same_member_list, check_verdict, do_not_force_advice, loopback_note
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.health import (
@@ -134,3 +134,16 @@ def test_another_verdict_or_survivor_than_expected_is_a_problem() -> None:
     assert verdict.code == survivor.code == "verdict-unexpected"
     assert found.proof[0] in verdict.summary
     assert survivor.summary.startswith(f"The survivor is now {name(0)}, not {name(1)}.")
+    assert do_not_force_advice() in survivor.remedy
+
+
+def test_a_quorum_that_returns_stops_the_run_with_good_news() -> None:
+    diagnosis = replace(diagnose(inventory(), survey(healthy(0), healthy(1), healthy(2))), never_written=False)
+    [news] = check_verdict(diagnosis, Verdict.LOST, name(0))
+    assert news.code == "verdict-unexpected"
+    assert "regained quorum" in news.summary
+    assert len(str(news).splitlines()) == 2
+    doubts = [{"down": True}, {"never_written": True}, {"problems": (news,)}, {"verdict": Verdict.RESTARTABLE}]
+    for doubt in doubts:
+        [problem] = check_verdict(replace(diagnosis, **doubt), Verdict.LOST, name(0))
+        assert "regained quorum" not in problem.summary

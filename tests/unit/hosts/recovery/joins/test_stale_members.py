@@ -199,11 +199,10 @@ def test_the_problem_depends_on_the_new_verdict(verdict: Verdict) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         now = STILL_LOST if verdict is Verdict.LOST else HostDiagnosis(verdict, ("The cluster has quorum.",))
         [problem] = check_none_returned(cluster(server.getsockname()[1], now=now))
-    assert (problem.code, problem.summary.splitlines()[-1]) == (
-        ("host-returned", "Quorum is still lost.")
-        if verdict is Verdict.LOST
-        else ("verdict-changed", "The cluster has quorum.")
-    )
+    is_lost = verdict is Verdict.LOST
+    assert problem.code == ("host-returned" if is_lost else "verdict-changed")
+    assert ("regained quorum" in problem.summary) != is_lost
+    assert (do_not_force_advice() in problem.remedy) == is_lost
 
 
 @pytest.mark.parametrize(
