@@ -13,6 +13,8 @@ from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
 
 _MAX_LENGTH = 80
 _MAX_LISTED = 3
+MAX_SHOWN = 10
+"""How many errors or warnings of one file are printed."""
 _SECRETS = (
     re.compile(r"((?:pass|passw(?:or)?d|passphrase|pwd?|secret)[:=]|PRIVATE KEY-----).+", re.IGNORECASE | re.DOTALL),
     re.compile(r"(:)(?!//)[^\s:]+(?=@)"),
@@ -87,7 +89,14 @@ class InventoryError(Exception):
         self.problems = problems
 
     def __str__(self) -> str:
-        return "\n".join(str(problem) for problem in self.problems)
+        return "\n".join(_shorten([str(problem) for problem in self.problems], "error"))
+
+
+def _shorten(messages: list[str], noun: str) -> list[str]:
+    """Return the first messages, and a line that counts the others. That line never stands for a single message."""
+    if len(messages) <= MAX_SHOWN + 1:
+        return messages
+    return [*messages[:MAX_SHOWN], f"The file has {len(messages) - MAX_SHOWN:,} more {noun}s. Correct these first."]
 
 
 class Problems:
@@ -97,15 +106,19 @@ class Problems:
         self.path = path
         self._all: list[InventoryProblem] = []
         self._passwords: dict[int, InventoryProblem] = {}
-        self.warnings: list[str] = []
+        self._warnings: list[str] = []
+
+    @property
+    def warnings(self) -> list[str]:
         """Mistakes with which the file still loads, because a release has accepted them."""
+        return _shorten(self._warnings, "warning")
 
     def add(self, line: int, field: str, expected: str, found: str, fix: str) -> None:
         """Record one problem. `line` counts from 1."""
         self._all.append(InventoryProblem(self.path, line, field, expected, found, fix))
 
     def warn(self, line: int, field: str, text: str) -> None:
-        self.warnings.append(f"{_locate(self.path, line, field)}: {text}")
+        self._warnings.append(f"{_locate(self.path, line, field)}: {text}")
 
     def add_password(self, line: int, field: str) -> None:
         """Record a password. No other problem of its line is reported, as that might show a part of the password."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Literal, TypeVar, get_args
 
@@ -95,11 +95,13 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
 
 
 def required_field(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
-    found = fields.get(name)
-    if found is None and (parent.is_mapping or parent.is_empty):
+    """Return a field that must be given, and mark it so in `fields`. `fix` is the advice if it is missing or empty."""
+    if name in fields:
+        fields[name] = replace(fields[name], fix_if_empty=fix)
+    elif parent.is_mapping or parent.is_empty:
         field = f"{parent.field}.{name}" if parent.field else name
         parent.problems.add(parent.line, field, f"the field '{name}'", "no such field", fix)
-    return found
+    return fields.get(name)
 
 
 def boolean_field(fields: dict[str, Value], name: str, *, default: bool) -> bool:

@@ -29,6 +29,11 @@ from requorum.inventory.value import Value
 TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
 _FIELDS = ("context", "service_account", "server", "namespace", "name", "uid", "tools_image", "settings", "observed")
 _OF_OTHER_PROGRAMS = ("bin-dir", "disaster-recovery", "etcdctl-endpoints")
+_HOW_TO_FIND = {
+    "context": "write a name from `kubectl config get-contexts`",
+    "namespace": "write a namespace from `kubectl get statefulsets -A`",
+    "name": "write a name from `kubectl get statefulsets -A`",
+}
 _OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
 
 
@@ -131,7 +136,8 @@ def _read_target(section: Value) -> Target:
     else:
         required.insert(0, "context")
     for name in required:
-        required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
+        fix = f"{_HOW_TO_FIND[name]}, or let `requorum init --statefulset NAMESPACE/NAME` write this section"
+        required_field(section, fields, name, fix)
     settings = read_settings(fields.pop("settings", None), _OF_OTHER_PROGRAMS, is_strict=False)
     observed = _read_observed(fields.pop("observed", None))
     texts = {name: value.text() or "" for name, value in fields.items()}

@@ -39,6 +39,7 @@ class Value:
     problems: Problems
     is_merged: bool = False
     """The field comes from a merge key (`<<`)."""
+    fix_if_empty: str = "write a value, or leave it out"
 
     @property
     def is_null(self) -> bool:
@@ -100,7 +101,7 @@ class Value:
             return None
         text = str(self.node.value).strip(_BLANKS)
         if not text:
-            self.reject(expected, "write a value, or leave it out", "empty text")
+            self.reject(expected, self.fix_if_empty, "empty text")
         elif fix := invisible_advice(text):
             self.reject(f"{expected} without invisible characters", fix)
         elif not text.isprintable():
@@ -215,7 +216,7 @@ class Value:
 
     def _reject_type(self, expected: str, fix: str, found: str = "") -> None:
         if self.is_null:
-            self.reject(expected, "write a value, or leave it out")
+            self.reject(expected, self.fix_if_empty)
         elif self.node.tag not in _USUAL_TAGS:
             self.reject(expected, "remove the tag; an inventory may contain only plain YAML")
         else:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from requorum.inventory import InventoryError, load
+from requorum.inventory.problem import MAX_SHOWN
 
 BAD = Path(__file__).parent / "bad"
 FILES = sorted(BAD.glob("*.yaml"))
@@ -69,3 +70,29 @@ def test_the_message_has_one_line_for_each_problem_in_the_order_of_the_file(path
         assert re.fullmatch(rf"{re.escape(str(path))}:[1-9]\d*: \S.*: expected .+, found .+; fix: .+", line)
         assert line.isprintable()
     assert [problem.line for problem in error.problems] == sorted(problem.line for problem in error.problems)
+
+
+STATEFULSET = "cluster: prod\nstatefulset:\n  context: prod\n  namespace: shop\n  name: etcd\n"
+
+
+def test_only_the_first_of_many_errors_and_warnings_are_printed(tmp_path: Path) -> None:
+    path = tmp_path / "prod.yaml"
+    keys = [f"key{number}: 1\n" for number in range(200)]
+    path.write_text(STATEFULSET + "".join(keys))
+    error = load_error(path)
+    assert len(error.problems) == len(keys)
+    path.write_text(STATEFULSET + "  settings:\n" + "".join(f"    {key}" for key in keys))
+    for lines in (str(error).split("\n"), load(path).warnings):
+        assert len(lines) == MAX_SHOWN + 1
+        assert f"{len(keys) - MAX_SHOWN} more" in lines[-1]
+
+
+@pytest.mark.parametrize("empty", ["", "''"])
+@pytest.mark.parametrize("setting", ["cluster: prod", "context: prod", "namespace: shop", "name: etcd"])
+def test_an_empty_required_key_is_not_to_be_left_out(tmp_path: Path, setting: str, empty: str) -> None:
+    key = setting.partition(":")[0]
+    path = tmp_path / "prod.yaml"
+    path.write_text(STATEFULSET.replace(setting, f"{key}: {empty}"))
+    [problem] = load_error(path).problems
+    assert problem.field.endswith(key)
+    assert "leave it out" not in problem.fix
