@@ -6,7 +6,7 @@ import argparse
 import sys
 from collections.abc import Iterator
 
-from requorum.cli.explain import read_explanations
+from requorum.cli.explain import read_explanations, read_verdicts
 from requorum.cli.parser import Parser
 
 SUMMARY = "print a shell completion script"
@@ -32,7 +32,7 @@ def run(args: argparse.Namespace) -> int:
         if action.metavar in paths:
             vars(action)["complete"] = paths[action.metavar]
         elif action.metavar == "CODE":
-            action.choices = sorted(read_explanations())
+            action.choices = sorted(read_explanations() | read_verdicts())
     sys.stdout.write(shtab.complete(args.root_parser, args.shell) + "\n")
     return 0
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 PAGE = bundle.ROOT / "docs/reference/problems.md"
 
 _ENTRY = re.compile(r"^### ([a-z0-9-]+)\n(.*?)(?=^###? |\Z)", re.M | re.S)
+_VERDICT_ROW = re.compile(r"^\| `([a-z]+)` \| (.+) \| (.+) \|$", re.M)
 _KINDS = re.compile(r"\*\*([A-Za-z ]+)\.\*\*\s")
 _LINK = re.compile(r"\[([^]]+)\]\(([^)#]*)(#[^)]+)?\)")
 _NO_BREAK = "\N{NO-BREAK SPACE}"
@@ -34,15 +35,16 @@ _CODE_IN_MESSAGE = re.compile(r"\[([a-z0-9-]+)\]")
 _FILE_SHAPE = re.compile(r"[.~]*/[^\s:]+|\S+\.(log|txt|json|gz|xz|bz2|zst)(\.\d+)?")
 _IS_EMPTY = "is empty. etcd logs to standard error, so `docker logs` needs `2>&1`."
 _UNRECOGNIZED = 1
-SUMMARY = "explain a problem code, or a message or log of etcd"
-USAGE = "%(prog)s [--json] [CODE ... | MESSAGE | FILE ... | -]"
+SUMMARY = "explain a verdict, a problem code, or etcd's messages"
+USAGE = "%(prog)s [--json] [VERDICT | CODE ... | MESSAGE | FILE ... | -]"
 DETAILS = """\
-Print what a problem code means, and what to do about it. Given a message of
-etcd or a client, or a log, name the likely situation and the command to run
-next. Exits with 1 if it recognizes no current fault. Needs no inventory.
+Print what a verdict or a problem code means, and what to do about it. Given a
+message of etcd or a client, or a log, name the likely situation and the command
+to run next. Exits with 1 if it recognizes no current fault. Needs no inventory.
 Without arguments or input, list all codes."""
 EXAMPLES = """\
 examples:
+  requorum explain unproven
   requorum explain host-not-declared-lost
   requorum explain alarm-nospace data-damaged
   requorum explain 'request cluster ID mismatch'
@@ -54,13 +56,20 @@ examples:
 def add_arguments(parser: Parser) -> None:
     json_output.add_option(parser)
     # A message that is pasted without quotes may have words that look like options.
-    text = "a code that Requorum shows in square brackets, a message, a log file, or - for standard input"
+    text = "a verdict, a code in square brackets, a message, a log file, or - for standard input"
     parser.add_argument("codes", nargs=argparse.REMAINDER, metavar="CODE", help=text)
 
 
 def read_explanations() -> dict[str, str]:
     """Return the Markdown text for each code. Raises OSError."""
     return dict(_ENTRY.findall(PAGE.read_text(encoding="utf-8")))
+
+
+def read_verdicts() -> dict[str, str]:
+    """Return the Markdown text for each verdict, in the form of a code's entry. Raises OSError."""
+    before_codes = PAGE.read_text(encoding="utf-8").partition("\n### ")[0]
+    rows = _VERDICT_ROW.findall(before_codes)
+    return {verdict: f"**Verdict.** {meaning}\n\n{advice}" for verdict, meaning, advice in rows}
 
 
 def split_kinds(entry: str) -> tuple[list[str], str]:
@@ -76,6 +85,7 @@ def run(args: argparse.Namespace) -> int:
         return 0
     try:
         known = read_explanations()
+        verdicts = read_verdicts()
     except OSError as error:
         args.parser.error(f"{PAGE} cannot be read: {error.strerror}. Install Requorum again.")
     args.document.update(situations=[], past=[], explanations=[])
@@ -83,15 +93,18 @@ def run(args: argparse.Namespace) -> int:
         return _explain_input(args, known, is_requested=bool(words))
 
     codes = [word.strip("[],. ").lower()[:_MAX_CODE_LENGTH] for word in words]
-    if all(code in known for code in codes):
-        return _explain_codes(args, codes, known)
+    if len(codes) == 2 and codes[0] == "verdict":  # as on the screen
+        return _explain_codes(args, codes[1:], verdicts | known)
+    # A verdict counts only among names, because a message may begin with the same word: "lost leader".
+    if all(code in known or code in verdicts for code in codes):
+        return _explain_codes(args, codes, verdicts | known)
     if all(os.path.exists(word) or _FILE_SHAPE.fullmatch(word) for word in words):
         return _explain_files(args, words)
     if cited := [code for code in _CODE_IN_MESSAGE.findall(" ".join(words)) if code in known]:
         return _explain_codes(args, list(dict.fromkeys(cited)), known)
     if codes[0] in known or all(map(_CODE_SHAPE.fullmatch, codes)):
         return _explain_codes(args, codes, known)
-    return _explain_message(args, words, codes, known)
+    return _explain_message(args, words, codes, verdicts | known)
 
 
 def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str], known: dict[str, str]) -> int:
@@ -172,7 +185,7 @@ def _explain_codes(args: argparse.Namespace, codes: list[str], known: dict[str, 
         show("\n\n".join(_explain(code, known[code]) for code in found))
     for code in codes:
         if code not in known:
-            args.parser.error(f"{code!r} is not a problem code.\n       {_suggest(code, known)}")
+            args.parser.error(f"{code!r} is not a problem code or a verdict.\n       {_suggest(code, known)}")
     args.document["class"] = "explained"
     return 0
 

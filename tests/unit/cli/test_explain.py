@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum import cli
-from requorum.cli.explain import PAGE
+from requorum.cli.explain import PAGE, read_verdicts
+from requorum.run.verdict import Verdict
 
 
 def explain(capsys: pytest.CaptureFixture[str], *codes: str) -> str:
@@ -29,3 +30,16 @@ def test_a_pasted_code_gives_only_its_entry_with_whole_commands(capsys: pytest.C
     text = explain(capsys, "[flannel-docker-deadlock]")
     assert text.startswith("flannel-docker-deadlock (outside cause)\n  On the survivor, Docker waits")
     assert text.endswith("\n    systemctl start flanneld && systemctl enable flanneld && systemctl restart docker\n")
+
+
+def test_every_verdict_is_explained_with_a_command(capsys: pytest.CaptureFixture[str]) -> None:
+    assert read_verdicts().keys() == {verdict.value for verdict in Verdict}
+    for verdict in Verdict:
+        text = explain(capsys, verdict.value)
+        assert text.startswith(f"{verdict.value} (verdict)\n")
+        assert "`requorum " in text
+        assert explain(capsys, "verdict", f"{verdict.value}.") == text
+
+
+def test_a_message_that_begins_like_a_verdict_is_still_a_message(capsys: pytest.CaptureFixture[str]) -> None:
+    assert "(verdict)" not in explain(capsys, "lost", "leader:", "etcdserver:", "no", "leader")
