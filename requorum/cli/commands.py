@@ -33,15 +33,15 @@ from requorum.common.request import Request
 
 COMMANDS = {
     "init": init,
+    "plan": pytest_run,
+    "recover": pytest_run,
+    "abort": pytest_run,
     "check": pytest_run,
     "backup": backup,
     "inspect": inspect,
     "get": get,
     "diff": diff,
     "history": history,
-    "plan": pytest_run,
-    "recover": pytest_run,
-    "abort": pytest_run,
     "salvage": salvage,
     "explain": explain,
     "verify": verify,
@@ -52,14 +52,13 @@ COMMANDS = {
 """The module of each subcommand, in the order of the help."""
 
 _EPILOG = f"""\
-examples:
-  requorum init --from-ansible hosts.ini -o prod.yaml
-  requorum check -i prod.yaml
+in an outage:
+  requorum init --from-host root@etcd-0 -o prod.yaml
   requorum plan -i prod.yaml
   requorum recover -i prod.yaml
 
 `requorum COMMAND --help` lists the options of a command.
-In an outage, follow docs/guides/outage.md. Example inventories are in
+The guide is docs/guides/outage.md, and example inventories are in
 inventories/. Both are in {bundle.ROOT}
 """
 _MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}

@@ -14,6 +14,7 @@ from requorum import __version__, cli
 from requorum.cli import get
 from requorum.cli.commands import COMMANDS, build_parser
 from requorum.common import bundle, invocation
+from requorum.common.options import DECISIONS
 from requorum.common.request import Request
 
 USAGE = 4
@@ -66,7 +67,7 @@ def test_a_command_is_a_call_of_pytest(passed: list[str], line: str, directory: 
         ("recovr -i a", "invalid choice"),
         ("recovr -i a", "Did you mean `requorum recover`?"),
         ("restore a.db", "`requorum recover -i FILE --restore SNAPSHOT`"),
-        ("zzz", "The commands are init, check"),
+        ("zzz", "The commands are init, plan"),
         ("get a.db / --prefx", "Did you mean --prefix?"),
         ("get a.db / --prefix=maybe", "'maybe'"),
         ("recover -i a --dry-run", "use `requorum plan`"),
@@ -131,7 +132,7 @@ def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture
     with pytest.raises(SystemExit, match="0"):
         cli.main([name, "--help"])
     lines = capsys.readouterr().out.splitlines()
-    assert len(lines) <= (52 if name == "recover" else 42)  # It also has the exit codes and every decision.
+    assert len(lines) <= {"plan": 48, "recover": 54}.get(name, 42)  # These two list every decision.
     examples = [line for line in lines if line.startswith(f"  requorum {name} ")]
     assert examples
     for example in examples:
@@ -146,6 +147,17 @@ def test_the_help_of_recover_has_the_exit_codes_and_every_decision(capsys: pytes
     for flag in ("--break-lock", "--fence", "--accept-failover", "--accept-no-auth", "--accept-difference"):
         assert flag in text
     assert "commands.md" in text
+
+
+@pytest.mark.parametrize(("name", "is_listed"), [("check", False), ("plan", True), ("recover", True)])
+def test_only_plan_and_recover_list_the_options_for_changes(
+    capsys: pytest.CaptureFixture[str], name: str, is_listed: bool
+) -> None:
+    with pytest.raises(SystemExit, match="0"):
+        cli.main([name, "--help"])
+    words = capsys.readouterr().out.split()
+    for flag in ("--allow-untested-version", *(option.flag for option in DECISIONS)):
+        assert (flag in words) is is_listed, flag
 
 
 def test_the_version_needs_no_slow_import() -> None:
