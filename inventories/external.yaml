@@ -1,11 +1,10 @@
 # etcd as a systemd service on dedicated hosts, with SSH as root.
 #
-# Copy this file and fill in your names and addresses, or let `requorum init` write one. Run the first two commands
-# before you change anything:
+# Copy this file and fill in your names and addresses, or let `requorum init` write one. Then run:
 #
-#     requorum check   -i prod.yaml     changes nothing
-#     requorum plan    -i prod.yaml     changes nothing
-#     requorum recover -i prod.yaml     the recovery
+#     requorum plan    -i prod.yaml     in an outage: shows what is wrong, and changes nothing
+#     requorum recover -i prod.yaml     carries out that plan, and asks first
+#     requorum check   -i prod.yaml     at other times: checks the health, and changes nothing
 #
 # The inventory contains only what cannot be discovered. Member names, URLs, data directories, certificates and versions
 # are read from the hosts. An omitted field takes its default.

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import closing
 from dataclasses import asdict, replace
 from pathlib import Path
 
 import yaml
 
-from requorum.common import invocation
-from requorum.common.wording import command, lines
+from requorum.common.parsing.utf8 import printable
+from requorum.common.wording import lines
 from requorum.inventory import new_file as output
+from requorum.inventory.first_steps import FirstSteps
 from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.inventory.statefulset import Observed, Target, is_object_name
 from requorum.plugin.output.layout import labelled
@@ -52,11 +52,24 @@ def init_statefulset(reference: str, context: str | None, tools_image: str, clus
     except RemoteError as error:
         raise MemberListError(f"The StatefulSet {reference} cannot be read.", error.found, error.advice) from None
     findings = [*check_permissions(target, missing), *check_settings(survey), *check_owner(survey.workload)]
-    output.create(path, _render(replace(target, uid=survey.workload.uid, observed=_summarize(survey)), cluster))
-    check = invocation.subcommand(shlex.join(["check", "-i", str(path)]))
-    written = labelled("written", f"{path}: cluster {cluster} is the StatefulSet {target}, in {target.place}.")
-    warnings = [labelled("warning", str(problem)) for problem in findings]
-    return lines(written, *warnings, labelled("next", command(check)))
+    steps = FirstSteps(path)
+    heading = lines("# Requorum inventory, written by `requorum init --statefulset`.", "#", *steps.as_comments())
+    settings = _render(replace(target, uid=survey.workload.uid, observed=_summarize(survey)), cluster)
+    output.create(path, f"{heading}\n\n{settings}")
+    written = labelled("wrote", f"{printable(str(path))}, the inventory of the cluster {cluster}")
+    place = labelled("etcd", f"the StatefulSet {target}, in {target.place}")
+    warnings = [labelled("warning", f"[{problem.code}] {problem}") for problem in findings]
+    next_step = labelled("next", steps.describe_next(is_healthy=_is_healthy(survey)))
+    return "\n\n".join([lines(written, place), *warnings, next_step])
+
+
+def _is_healthy(survey: Survey) -> bool:
+    """Return whether every pod serves the same data as a voter, without an alarm or an unfinished recovery."""
+    if survey.failed or survey.marker or survey.fenced or len(survey.histories) != 1:
+        return False
+    if survey.has_alarm("NOSPACE") or survey.has_alarm("CORRUPT"):
+        return False
+    return len(survey.members.voters) == len(survey.members.members) == len(survey.replicas)
 
 
 def _locate(target: Target) -> Target:

@@ -27,8 +27,8 @@ def requorum(directory: Path, *arguments: str) -> subprocess.CompletedProcess[st
     return done
 
 
-def init_and_check(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+def init_and_follow(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     written = requorum(directory, "init", *arguments)
     assert written.returncode == 0, written.stdout
     words = shlex.split(written.stdout.splitlines()[-1])
-    return requorum(directory, *words[words.index("check") :])
+    return requorum(directory, *words[words.index("-i") - 1 :])

@@ -19,7 +19,7 @@ from requorum.remote.probes.files import Files, parse_files
 from tests.rehearsal.compose_advice import advised
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.engines import WAIT_FOR_BOOT, assert_recovered
-from tests.rehearsal.init_runs import init_and_check
+from tests.rehearsal.init_runs import init_and_follow
 from tests.rehearsal.restores import back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
 from tests.unit.etcd.compose_projects import NEW, SAMPLES
@@ -68,7 +68,7 @@ def test_compose_confirms_every_sample_and_its_edit(lab: Lab, subtests: pytest.S
 
 def test_init_then_data_in_the_container_then_an_anonymous_volume_and_another_port(lab: Lab, tmp_path: Path) -> None:
     keys = ("--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts"))
-    checked = init_and_check(tmp_path, "--from-host", f"root@{lab.hosts[2].address}", *keys, "-o", "found.yaml")
+    checked = init_and_follow(tmp_path, "--from-host", f"root@{lab.hosts[2].address}", *keys, "-o", "found.yaml")
     assert (checked.returncode, "verdict   healthy" in checked.stdout) == (0, True), checked.stdout
     assert {host.address for host in load(tmp_path / "found.yaml").etcd.hosts} == {host.address for host in lab.hosts}
 

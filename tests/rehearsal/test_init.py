@@ -10,7 +10,7 @@ from lab import checksums
 from requorum.inventory import load
 from tests.rehearsal import runbook_runs as runs
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.init_runs import init_and_check, requorum
+from tests.rehearsal.init_runs import init_and_follow, requorum
 
 
 @pytest.mark.full
@@ -24,16 +24,18 @@ def test_init_writes_inventories_that_lead_to_the_right_verdict(labs: Labs, tmp_
     )
     runs.written(lab, 20)
 
-    checked = init_and_check(tmp_path, "--from-ansible", "hosts", *keys, "-o", "ansible.yaml")
+    checked = init_and_follow(tmp_path, "--from-ansible", "hosts", *keys, "-o", "ansible.yaml")
     assert (checked.returncode, "verdict   healthy" in checked.stdout) == (0, True), checked.stdout
-    assert requorum(tmp_path, "init", *source, "-o", "healthy.yaml").returncode == 0
+    written = requorum(tmp_path, "init", *source, "-o", "healthy.yaml")
+    assert (written.returncode, written.stdout.endswith(" check -i healthy.yaml\n")) == (0, True), written.stdout
 
     lab.break_hosts(["etcd-1", "etcd-2"], "dead")
     # Shorten the list in the settings, so that only the member list gives the right hosts.
     original = lab.run("etcd-0", "cat /etc/etcd/etcd.conf").stdout
     lab.run("etcd-0", r"sed -i -E 's/^(ETCD_INITIAL_CLUSTER=[^,]*),.*/\1/' /etc/etcd/etcd.conf")
     assert lab.run("etcd-0", "cat /etc/etcd/etcd.conf").stdout != original
-    checked = init_and_check(tmp_path, *source, "-o", "outage.yaml")
+    checked = init_and_follow(tmp_path, *source, "-o", "outage.yaml")
+    assert "plan" in checked.args
     assert "verdict   unproven" in checked.stdout, checked.stdout
 
     lab.break_hosts(["etcd-0"], "stopped")

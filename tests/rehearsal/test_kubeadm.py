@@ -18,7 +18,7 @@ from requorum.etcd.bump import MARGIN
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
-from tests.rehearsal.init_runs import init_and_check
+from tests.rehearsal.init_runs import init_and_follow
 from tests.rehearsal.k3s_clusters import read_blocks
 from tests.rehearsal.kubeadm_clusters import (
     VERSION,
@@ -109,7 +109,7 @@ def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, 
     processes = [process_ids(lab, program, lab.hosts) for program in ("kube-apiserver", "kubelet")]
     # The first host's --initial-cluster lists only itself.
     keys = ("--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts"))
-    checked = init_and_check(tmp_path, "--from-host", f"root@{lab.hosts[0].address}", *keys, "-o", "found.yaml")
+    checked = init_and_follow(tmp_path, "--from-host", f"root@{lab.hosts[0].address}", *keys, "-o", "found.yaml")
     assert (checked.returncode, "verdict   healthy" in checked.stdout) == (0, True), checked.stdout
     assert {host.address for host in load(tmp_path / "found.yaml").etcd.hosts} == {host.address for host in lab.hosts}
     assert_outcome(run(lab, "--preconditions"), exit=0, outcome="preconditions", verdict="healthy")

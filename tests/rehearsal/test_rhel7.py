@@ -9,7 +9,7 @@ import pytest
 
 from lab import Lab
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.init_runs import init_and_check
+from tests.rehearsal.init_runs import init_and_follow
 from tests.rehearsal.released_runs import Release
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, run, written
 from tests.releases import FOURTH
@@ -29,7 +29,7 @@ def test_init_check_and_a_recovery(lab: Lab, tmp_path: Path) -> None:
         assert expected in found
 
     keys = ("--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts"))
-    checked = init_and_check(tmp_path, "--from-host", f"root@{lab.hosts[0].address}", *keys)
+    checked = init_and_follow(tmp_path, "--from-host", f"root@{lab.hosts[0].address}", *keys)
     assert (checked.returncode, "verdict   healthy" in checked.stdout) == (0, True), checked.stdout
 
     writes = written(lab)

@@ -10,17 +10,17 @@ from requorum.cli.parser import USAGE_ERROR, Parser, path_argument
 
 SUMMARY = "write an inventory"
 USAGE = """\
-%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT] |
-                     --local | --statefulset NAMESPACE/NAME] [options]"""
+%(prog)s [--from-host [USER@]HOST[:PORT] | --local |
+                     --from-ansible FILE | --statefulset NAMESPACE/NAME] [options]"""
 DETAILS = """\
 Write a commented inventory. Without a source, write a template to edit.
-Logs in to the hosts to detect whether sudo is needed. Changes nothing on them,
-and never overwrites a file."""
+Changes nothing on the hosts, and never overwrites a file. Ends with the command
+to run next: `requorum plan`, or `requorum check` if the cluster is healthy."""
 EXAMPLES = """\
 examples:
-  requorum init --from-ansible hosts.ini -o prod.yaml
   requorum init --from-host ops@etcd-0.example.com -o prod.yaml
   requorum init --local -o prod.yaml
+  requorum init --from-ansible hosts.ini -o prod.yaml
   requorum init --statefulset milvus/milvus-etcd -o prod.yaml
   requorum init --from-host '[2001:db8::10]:2222' --identity-file ~/.ssh/etcd
 """
@@ -44,9 +44,9 @@ class _InOrder(argparse.Action):
 
 def add_arguments(parser: Parser) -> None:
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
     source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
     source.add_argument("--local", action="store_true", help="read it on this machine, which then needs no SSH")
+    source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
     source.add_argument("--statefulset", metavar="NAMESPACE/NAME", help="use this StatefulSet, through kubectl")
     add = parser.add_argument
     add("-o", "--output", metavar="FILE", type=path_argument, default="requorum.yaml", help="default: %(default)s")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -12,15 +11,16 @@ from pathlib import Path
 from requorum.cli.init.draft import Draft, DraftHost, is_unprivileged, template
 from requorum.cli.init.from_ansible import draft_from_ansible
 from requorum.cli.init.from_host import draft_from_host
+from requorum.cli.init.health import is_cluster_healthy
 from requorum.cli.init.launching import LaunchOptions, parse_launch_options
 from requorum.cli.init.probe import Probe, apply_probes, probe_all
 from requorum.cli.init.render import describe, render
 from requorum.cli.init.target import parse_target
-from requorum.common import invocation
 from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.inventory import InventoryProblem, Ssh
 from requorum.inventory import new_file as output
 from requorum.inventory.address import name_fault
+from requorum.inventory.first_steps import FirstSteps
 from requorum.inventory.init_errors import InitError
 from requorum.inventory.schema import service_name
 from requorum.inventory.ssh_config import current_user
@@ -91,11 +91,13 @@ def init(request: Request, say: Callable[[str], None]) -> None:
         otherwise = ["To write the inventory without logging in, add --no-connect."] if request.from_ansible else []
         raise InitError(str(error), *otherwise) from None
     draft = launching.apply(replace(apply_probes(draft, probes), unit=unit))
-    words = ["-i", invocation.as_argument(request.output), *_password_options(request, passwords, probes)]
-    check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))
-    commands = (f"{check}      # changes nothing", f"{plan}       # changes nothing", recover)
-    output.create(request.output, _valid_text(draft, cluster, commands))
-    say(describe(draft, cluster, request.output, probes, check))
+    steps = FirstSteps(request.output, _password_options(request, passwords, probes))
+    text = _valid_text(draft, cluster, steps.as_comments())
+    next_step = steps.describe_next(
+        is_healthy=is_cluster_healthy(draft, probes), needs_editing=any(host.is_guess for host in draft.hosts)
+    )
+    output.create(request.output, text)
+    say(describe(draft, cluster, request.output, probes, next_step))
 
 
 def default_cluster(request: Request) -> str:

@@ -48,6 +48,10 @@ class Draft:
     """What applies to every host."""
     runtime: str = ""
     """The value of `etcd.runtime`; empty to leave it to discovery."""
+    comments: tuple[str, ...] = ()
+    """Advice for rare setups. It is written at the top of the file, but not printed."""
+    has_known_fault: bool = False
+    """The host that was read has shown that the cluster may not be healthy."""
 
     @property
     def hosts(self) -> tuple[DraftHost, ...]:

@@ -12,18 +12,21 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
 from requorum.cli.init.draft import Draft, DraftHost
+from requorum.cli.init.health import is_serving
 from requorum.cli.init.launching import LaunchOptions
 from requorum.cli.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.cli.init.questions import as_refusal, survey_questions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.threads import read_each
 from requorum.etcd.tls.certificates import is_address
+from requorum.hosts.diagnosis.assessment.origins import is_blank
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.launchers.discovery.questions import Questions
 from requorum.hosts.launchers.facts.offline import advise_talos
+from requorum.hosts.survey.histories import read_busy_member
 from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.inventory import Backup
 from requorum.inventory.address import address_fault, canonical_address, name_fault
@@ -50,6 +53,14 @@ _HAS_DATA = (
 _OTHER_CLUSTER = (
     "initial-cluster also lists hosts that run a cluster without {given}: {hosts}. If your clients use that cluster, "
     "run the command with one of its hosts."
+)
+_EMPTIED_FIRST_NODE = (
+    "{host} lists only itself, and shows no data that a user has written. kubeadm's first node does that after it has "
+    "lost its data. If the cluster has more control-plane nodes, run the command with one of them."
+)
+_OTHER_API_SERVERS = (
+    "etcd is kubeadm's static pod. API servers on these hosts are found automatically. List any other control-plane "
+    "node, as with external etcd, under `masters`."
 )
 _SPLIT = (
     "The member list on {given} lacks these hosts, but their running cluster still lists it: {hosts}. It may have been "
@@ -82,6 +93,9 @@ class Membership:
     notes: tuple[str, ...] = ()
     unlisted: tuple[Peer, ...] = ()
     """Those that only `initial-cluster` names. Either they have left the cluster, or this host has."""
+    comments: tuple[str, ...] = ()
+    is_serving: bool = False
+    """The member that was read has quorum and no alarm."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,12 +121,15 @@ def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFact
 
 
 def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
-    """Return a host's facts, with its data if etcd does not report the members. Raises RemoteError."""
+    """Return a host's facts, with its data if etcd's member list is missing or in doubt. Raises RemoteError."""
     with closing(Remote(host)) as remote:
         surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
         facts = surveyor.one(host.name)
         if facts.api.members is None and facts.has_data:
             return replace(facts, data=surveyor.data(facts))
+        if facts.advisor.implies_control_plane and facts.api.members and len(facts.api.members.members) == 1:
+            # Only its data tells a cluster of one node from a first node that has bootstrapped again.
+            return replace(facts, live_data=read_busy_member(remote, facts))
         return facts
 
 
@@ -182,16 +199,11 @@ def find_members(facts: HostFacts) -> Membership:
     # The member list may have an outdated name or peer URL for this host, so its settings count too.
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
     unlisted = [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in known)]
+    comments: tuple[str, ...] = ()
     if facts.advisor.implies_control_plane:
-        if len(peers) == 1:
-            notes.append(
-                f"{facts.name} lists only itself. kubeadm's first node does that after it has lost its data. If the cluster "
-                "has more control-plane nodes, run the command with one of them."
-            )
-        notes.append(
-            "etcd is kubeadm's static pod. API servers on these hosts are found automatically. List any other "
-            "control-plane node, as with external etcd, under `masters`."
-        )
+        comments = (_OTHER_API_SERVERS,)
+        if len(peers) == 1 and not _has_user_data(facts):
+            notes.append(_EMPTIED_FIRST_NODE.format(host=facts.name))
     # SSH cannot use a name that only etcd's container defines.
     defined = {name: address for name, address in reversed(conf.hosts) if address not in THIS_MACHINE}
 
@@ -200,7 +212,12 @@ def find_members(facts: HostFacts) -> Membership:
 
     peers = [replace(p, peer_hosts=resolve(p.peer_hosts), client_hosts=resolve(p.client_hosts)) for p in peers]
     unlisted = [replace(peer, peer_hosts=resolve(peer.peer_hosts)) for peer in unlisted]
-    return Membership(_in_order(peers), source, tuple(notes), tuple(unlisted))
+    return Membership(_in_order(peers), source, tuple(notes), tuple(unlisted), comments, is_serving(facts.api))
+
+
+def _has_user_data(facts: HostFacts) -> bool:
+    """Return whether a host's data could be read, and has more than a new, empty cluster writes by itself."""
+    return facts.on_disk is not None and not facts.on_disk.error and not is_blank(facts)
 
 
 def _in_order(peers: list[Peer]) -> tuple[Peer, ...]:
@@ -240,7 +257,7 @@ def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: 
         note = _SPLIT if is_added else answers[peer.name].note
         names_by_note[note].append(f"{peer.name} ({', '.join(peer.peer_hosts)})")
     notes = [note.format(hosts=", ".join(names), given=given.address) for note, names in names_by_note.items()]
-    return Membership(_in_order(_distinct(peers)), membership.source, (*notes, *membership.notes))
+    return replace(membership, peers=_in_order(_distinct(peers)), notes=(*notes, *membership.notes), unlisted=())
 
 
 def _judge_unlisted(facts: HostFacts, source: Peer) -> _Answer:
@@ -321,13 +338,11 @@ def _draft_from_server(first: Probe, unit: str) -> tuple[Draft, dict[str, Probe]
         notes.append(f"{name} has no readable member list that includes it. Add any other server that runs etcd.")
         peers.append(Peer("", (first.host.address,), is_source=True))
     elif len(peers) == 1:
-        notes.append(
-            f"{name} lists only itself, as a first server also does after it has lost its data. "
-            "If the cluster has more servers, run the command with one of them."
-        )
+        notes.append(f"{name} lists only itself. If the cluster has more servers, run the command with one of them.")
     peers = sorted(_distinct(peers), key=lambda peer: peer.name)
     source = "etcd" if server.api.members else "the data directory"
-    draft, probes = _draft_and_probe(Membership(tuple(peers), source, tuple(notes)), first)
+    membership = Membership(tuple(peers), source, tuple(notes), is_serving=is_serving(server.api))
+    draft, probes = _draft_and_probe(membership, first)
     return replace(draft, runtime=program), probes
 
 
@@ -379,7 +394,11 @@ def draft_from_members(membership: Membership, given: DraftHost) -> Draft:
         taken.add(canonical_address(address))
         hosts.append(DraftHost(_name(peer, peers, address, number), address, ssh))
     return Draft(
-        f"from the member list on {given.address}, read from {membership.source}", tuple(hosts), notes=tuple(notes)
+        f"from the member list on {given.address}, read from {membership.source}",
+        tuple(hosts),
+        notes=tuple(notes),
+        comments=membership.comments,
+        has_known_fault=not membership.is_serving or bool(membership.notes),
     )
 
 

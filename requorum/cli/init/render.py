@@ -13,7 +13,8 @@ from requorum.cli.init.draft import Draft, DraftHost
 from requorum.cli.init.probe import Probe
 from requorum.common.parsing.utf8 import printable
 from requorum.inventory.model import Launching
-from requorum.plugin.output.layout import LABEL_WIDTH, labelled
+from requorum.plugin.output.layout import LABEL_WIDTH, grouped, labelled, sentence, table
+from requorum.remote import UnreachableError
 from requorum.remote.sudo import uses_sudo
 
 _MAX_ROWS = 12
@@ -51,13 +52,15 @@ _BACKUP = """
 
 
 def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
-    """Return the inventory's text. `commands` are the commands to suggest at its top."""
+    """Return the inventory's text. `commands` are the lines of comment that suggest commands at its top."""
     over_ssh = [host for host in draft.hosts if not host.is_local]
     shared = _shared_settings(over_ssh) if over_ssh else {}
     lines = [*_comment(f"Requorum inventory, written by `requorum init` {draft.origin}."), "#"]
-    lines += [f"#     {printable(command)}" for command in commands]
+    lines += commands
     for note in draft.notes:
         lines += ["#", *_comment(f"Review: {note}")]
+    for comment in draft.comments:
+        lines += ["#", *_comment(comment)]
     lines += ["", "# You type this name to confirm a recovery. It also names the directory under reports/."]
     lines += [f"cluster: {_flow(cluster)}", "", *([*_ssh_section(shared), ""] if over_ssh else []), _HOSTS]
     lines += [*_host_lines(draft.etcd, shared), _SURVIVOR]
@@ -141,29 +144,54 @@ def _comment(text: str, indent: str = "") -> list[str]:
     return [line for part in text.split("\n") for line in wrapper.wrap(printable(part))]
 
 
-def describe(draft: Draft, cluster: str, path: Path, probes: Mapping[str, Probe], next_command: str) -> str:
-    """Return the hosts, what could not be detected, what to review, and the next command."""
-    lines = ["", f"{'wrote':{LABEL_WIDTH}}{printable(str(path))}", f"{'cluster':{LABEL_WIDTH}}{cluster}"]
+def describe(draft: Draft, cluster: str, path: Path, probes: Mapping[str, Probe], next_step: str) -> str:
+    """Return the screen: what was written, the logins that need attention, what to review, and the next step."""
+    written = labelled("wrote", f"{printable(str(path))}, the inventory of the cluster {cluster}")
+    blocks = [f"{written}\n{_host_table(draft, probes)}", *_warnings(probes)]
+    if draft.notes:
+        blocks.append(labelled("review", *map(printable, draft.notes)))
+    blocks.append(labelled("next", next_step))
+    return "\n" + "\n\n".join(blocks)
+
+
+def _host_table(draft: Draft, probes: Mapping[str, Probe]) -> str:
     shown = draft.hosts[:_MAX_ROWS]
-    name_width, login_width = max(len(host.name) for host in shown), max(len(host.login) for host in shown)
+    has_own_names = any(host.is_local or host.name != host.address for host in shown)
+    rows = []
+    previous_role = ""
     for host in shown:
         role = "etcd" if host in draft.etcd else "master" if host.name in draft.masters else "node"
-        access = _access(host, probes.get(host.name))
-        lines.append(f"{role:{LABEL_WIDTH}}{host.name:{name_width}}  {host.login:{login_width}}  {access}")
-    if len(draft.hosts) > len(shown):
-        lines.append(f"{'':{LABEL_WIDTH}}and {len(draft.hosts) - len(shown)} more")
-    failures = [(name, found, found.error) for name, found in probes.items() if found.error is not None]
-    for name, found, error in failures[:_MAX_FAILURES]:
-        what = "sudo failed" if found.logged_in else "the login failed, so sudo could not be detected"
-        lines += ["", labelled("warning", f"{name}: {what}. Found: {error.found.rstrip('.')}.", error.advice)]
-    if rest := [name for name, _, _ in failures[_MAX_FAILURES:]]:
-        lines += ["", labelled("warning", f"The login or sudo also failed on {', '.join(rest)}.")]
-    for note in draft.notes:
-        lines += ["", labelled("review", printable(note))]
-    step = "Edit the file, then run:" if any(host.is_guess for host in draft.hosts) else "Run:"
-    return "\n".join([*lines, "", labelled("next", step, f"  {printable(next_command)}")])
+        label = "" if role == previous_role else role
+        previous_role = role
+        names = [host.name, host.login] if has_own_names else [host.login]
+        rows.append([label.ljust(LABEL_WIDTH - 2), *names, _access(host, probes.get(host.name))])
+    if hidden := len(draft.hosts) - len(shown):
+        return f"{table(rows)}\n{'':{LABEL_WIDTH}}and {hidden} more"
+    return table(rows)
 
 
-def _access(host: DraftHost, found: Probe | None) -> str:
-    setting = "sudo" if uses_sudo(host) else "no sudo"
-    return setting if found and found.error is None else f"{setting} (not verified)"
+def _access(host: DraftHost, probe: Probe | None) -> str:
+    if probe is None or probe.error is None:
+        return "with sudo" if uses_sudo(host) else ""
+    if _is_unreachable(probe):
+        return "unreachable"
+    return "sudo failed" if probe.logged_in else "the login failed"
+
+
+def _is_unreachable(probe: Probe) -> bool:
+    """Return whether a host does not answer at all. That is normal in an outage, and the plan says what to do."""
+    return type(probe.error) is UnreachableError and not probe.error.jump
+
+
+def _warnings(probes: Mapping[str, Probe]) -> list[str]:
+    """Return the logins that the operator has to repair. Advice that applies to several hosts is given once."""
+    errors = {name: probe.error for name, probe in probes.items() if probe.error and not _is_unreachable(probe)}
+    names = list(errors)
+    warnings = []
+    for advice, hosts in grouped((errors[name].advice, name) for name in names[:_MAX_FAILURES]).items():
+        hosts_by_reason = grouped((errors[name].found, name) for name in hosts)
+        reasons = [sentence(f"{', '.join(alike)}: {reason}") for reason, alike in hosts_by_reason.items()]
+        warnings.append(labelled("warning", *reasons, advice))
+    if rest := names[_MAX_FAILURES:]:
+        warnings.append(labelled("warning", f"The login or sudo also failed on {', '.join(rest)}."))
+    return warnings

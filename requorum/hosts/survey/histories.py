@@ -101,7 +101,7 @@ def _with_live_data(
         return found
 
     def with_live_data(facts: HostFacts) -> HostFacts:
-        data = _read_busy(remotes[facts.name], facts) if facts.advisor.implies_control_plane else read(facts)
+        data = read_busy_member(remotes[facts.name], facts) if facts.advisor.implies_control_plane else read(facts)
         return replace(facts, live_data=data)
 
     found |= {facts.name: facts for facts in map_concurrently(with_live_data, healthy)}
@@ -109,7 +109,7 @@ def _with_live_data(
     return found | {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
 
 
-def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:
+def read_busy_member(remote: Remote, facts: HostFacts) -> DataDir:
     """Return a healthy member's WAL, with its own responses in place of its database.
 
     Kubernetes writes all the time, and a database that changes cannot be read in several round trips.

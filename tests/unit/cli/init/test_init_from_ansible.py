@@ -123,7 +123,7 @@ def test_passwords_are_neither_copied_nor_shown(init: Init) -> None:
     assert "CANARY" not in done.output + done.inventory.path.read_text()
     for phrase in ("vault.yml is encrypted", "host_vars/a.yml:1", "ProxyJump"):
         assert phrase in done.output
-    assert done.output.endswith("requorum check -i requorum.yaml --ask-pass --ask-become-pass")
+    assert done.output.endswith("requorum plan -i requorum.yaml --ask-pass --ask-become-pass")
 
 
 def test_templates_and_vault_values_are_reported_and_hide_lower_values(init: Init) -> None:
@@ -240,7 +240,7 @@ def test_source_that_is_no_file(init: Init, name: str, says: str) -> None:
         ("[bastion]\ngate1\ngate2", ["ops@gate1"] * 2, "first of the 2"),
         ("[bastion]\na", [None, "ops@a"], "the bastion"),
         ("[bastion]\ngate ansible_host='{{ ip }}'", [None, None], "gate is unknown"),
-        ("[bastion]", [None, None], "requorum check"),
+        ("[bastion]", [None, None], "requorum plan"),
     ],
 )
 def test_the_bastion_becomes_the_jump_host(init: Init, bastion: str, routes: list[str | None], note: str) -> None:

@@ -26,7 +26,7 @@ def fail_with(code: int):
 def test_template_is_valid_and_the_output_ends_with_the_next_command(init: Init) -> None:
     done = init()
     assert len(done.inventory.etcd.hosts) == 3
-    assert done.output.endswith("Edit the file, then run: requorum check -i requorum.yaml")
+    assert done.output.endswith("Edit the file, then run: requorum plan -i requorum.yaml")
     assert os.listdir() == ["requorum.yaml"]
 
 
@@ -38,7 +38,7 @@ def test_paths_still_resolve_from_another_directory(init: Init) -> None:
     ssh = inventory.etcd.hosts[0].ssh
     assert (ssh.identity_file, ssh.known_hosts) == (key.absolute(), Path("known").absolute())
     assert (inventory.cluster, ssh.user, ssh.sudo) == ("my-prod", "ops", True)
-    assert done.output.endswith("requorum check -i 'sub/my prod.yaml'")
+    assert done.output.endswith("requorum plan -i 'sub/my prod.yaml'")
 
 
 @pytest.mark.parametrize("name", ["no", "3.10", "0123", "null"])

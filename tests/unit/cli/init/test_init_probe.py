@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -48,7 +49,7 @@ def sudo(done: Done) -> list[bool]:
 def test_root_needs_no_sudo_whatever_ansible_says(init: Init, sshd: Sshd) -> None:
     done = probed(init, sshd, "ansible_become=true")
     assert sudo(done) == [False, False]
-    assert "down: the login failed, so sudo could not be detected" in done.output
+    assert re.search(r"down \S+ unreachable", done.output)
     assert "up: " not in done.output
     assert not any(host.lost for host in done.inventory.etcd.hosts)
 
@@ -57,14 +58,14 @@ def test_unprivileged_user_needs_sudo(init: Init, start_sshd: Start) -> None:
     done = probed(init, start_sshd(force=WORKING))
     assert sudo(done) == [True, True]
     assert "up: " not in done.output
-    assert done.output.endswith("requorum check -i requorum.yaml")
+    assert done.output.endswith("requorum plan -i requorum.yaml")
 
 
 def test_sudo_that_wants_a_password(init: Init, start_sshd: Start) -> None:
     done = probed(init, start_sshd(force=REFUSING))
     assert sudo(done) == [True, True]
-    assert "up: sudo failed" in done.output
-    assert done.output.endswith("requorum check -i requorum.yaml --ask-become-pass")
+    assert re.search(r"up \S+ sudo failed .* warning up: ", done.output)
+    assert done.output.endswith("requorum plan -i requorum.yaml --ask-become-pass")
 
 
 def test_sudo_password_is_used_and_not_written(init: Init, start_sshd: Start, monkeypatch) -> None:
@@ -73,14 +74,14 @@ def test_sudo_password_is_used_and_not_written(init: Init, start_sshd: Start, mo
     assert sudo(done) == [True, True]
     assert "up: " not in done.output
     assert "CANARY" not in done.output + done.inventory.path.read_text()
-    assert done.output.endswith("requorum check -i requorum.yaml")
+    assert done.output.endswith("requorum plan -i requorum.yaml")
 
 
 def test_unknown_host_key_does_not_prevent_the_file(init: Init, sshd: Sshd) -> None:
     write({"empty": ""})
     done = probed(init, sshd, "ansible_become=true", Path("empty"))
     assert sudo(done) == [True, True]
-    assert "up: the login failed" in done.output
+    assert re.search(r"up \S+ the login failed .* warning up: ", done.output)
     assert "SHA256:" in done.output
     assert Path("empty").read_text() == ""
 

@@ -1,0 +1,57 @@
+"""Find out whether the cluster of a draft is healthy. This only chooses the command that `init` prints."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+
+from requorum.cli.init.draft import Draft, DraftHost
+from requorum.cli.init.probe import Probe
+from requorum.common.threads import map_concurrently
+from requorum.etcd.api.responses import Api
+from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.survey.surveyor import Surveyor
+from requorum.inventory import Backup
+from requorum.k3s.facts import read_server
+from requorum.k3s.settings import SettingsError
+from requorum.remote import Remote, RemoteError
+
+
+def is_cluster_healthy(draft: Draft, probes: Mapping[str, Probe]) -> bool:
+    """Return whether every etcd host serves the same cluster. No host is asked if a fault is already known."""
+    if draft.has_known_fault:
+        return False
+    if any(host.name not in probes or probes[host.name].error is not None for host in draft.etcd):
+        return False
+    return _is_whole_cluster(map_concurrently(lambda host: _ask_member(host, draft), draft.etcd))
+
+
+def is_serving(api: Api) -> bool:
+    """Return whether a member is a voter with quorum, and has no alarm."""
+    return api.is_healthy and api.status is not None and not api.status.errors and not api.status.is_learner
+
+
+def _ask_member(host: DraftHost, draft: Draft) -> Api | None:
+    """Return the responses of a host's member; None if it cannot be asked, or needs work whatever it responds."""
+    try:
+        with closing(Remote(host)) as remote:
+            if draft.runtime:
+                server = read_server(remote, draft.runtime, draft.unit)
+                return server.api if server.is_serving else None
+            hints = {host.name: Hints(draft.unit, launching=draft.launching | host.launching)}
+            facts = Surveyor({host.name: remote}, str(Backup().directory), hints=hints).one(host.name)
+    except (RemoteError, SettingsError):
+        return None  # The plan says why.
+    return facts.api if facts.marker is None and facts.has_data else None
+
+
+def _is_whole_cluster(answers: Sequence[Api | None]) -> bool:
+    """Return whether all hosts serve, and each lists exactly the members of these hosts."""
+    own_ids = set()
+    member_lists = []
+    for api in answers:
+        if api is None or api.status is None or api.members is None or not is_serving(api):
+            return False
+        own_ids.add(api.status.member_id)
+        member_lists.append({member.id for member in api.members.members})
+    return len(own_ids) == len(answers) and all(listed == own_ids for listed in member_lists)
