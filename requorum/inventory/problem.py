@@ -13,7 +13,7 @@ from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
 
 _MAX_LENGTH = 80
 _MAX_LISTED = 3
-MAX_SHOWN = 10
+MAX_SHOWN = 6
 """How many errors or warnings of one file are printed."""
 _SECRETS = (
     re.compile(r"((?:pass|passw(?:or)?d|passphrase|pwd?|secret)[:=]|PRIVATE KEY-----).+", re.IGNORECASE | re.DOTALL),
