@@ -92,7 +92,6 @@ from requorum.hosts.procedures.histories import HistoryRepair
 from requorum.hosts.procedures.manual_force import ManualForceRepair
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.procedures.registry import uncorrected
-from requorum.hosts.procedures.repair import Repairable
 from requorum.hosts.procedures.restart_order import Moment
 from requorum.hosts.procedures.restore.preflight import check_restorable
 from requorum.hosts.procedures.start.fixture import Starter
@@ -152,6 +151,7 @@ from requorum.plugin.steps.step import (
     step,
 )
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until
+from requorum.run.causes import Repairable
 from requorum.run.change import Change
 from requorum.run.executor import Executor
 from requorum.run.performance.findings import Performance

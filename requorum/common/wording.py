@@ -21,7 +21,7 @@ class WorkLeft(str):
 
 
 class Routine(str):
-    """A line of evidence that only supports what the members table or the confirmation shows.
+    """Evidence, or an item of the confirmation, that only supports what the members table, the plan or the cause shows.
 
     The brief output leaves it out. Any other line is shown, so a warning needs no mark.
     """

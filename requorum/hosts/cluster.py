@@ -127,6 +127,9 @@ class HostCluster(ManagedCluster[Run]):
     def targets(self, step: Step) -> Sequence[object]:
         return targets(self.run, step)
 
+    def list_members(self) -> Sequence[Sequence[str]]:
+        return survey.list_members(self.run)
+
     def members_table(self) -> str:
         return survey.members_table(self.run)
 

@@ -17,7 +17,6 @@ from requorum.k3s.run import K3sRun
 from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
-from requorum.plugin.output.layout import table
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
@@ -132,9 +131,9 @@ class K3sCluster(ManagedCluster[K3sRun]):
             cells["revision"] = str(server.revision)
         return cells
 
-    def members_table(self) -> str:
+    def list_members(self) -> Sequence[Sequence[str]]:
         rows = [{"server": name, **self._describe(name)} for name in self.run.inventory.host_names]
-        return table([list(rows[0]), *(list(row.values()) for row in rows)])
+        return [list(rows[0]), *(list(row.values()) for row in rows)]
 
     def status(self) -> ClusterStatus:
         diagnosis = self.run.current_diagnosis

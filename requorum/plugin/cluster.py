@@ -17,6 +17,7 @@ from requorum.common.request import Request
 from requorum.common.text import plural
 from requorum.inventory import Inventory
 from requorum.plugin.deployments import IMPLEMENTATIONS
+from requorum.plugin.output.layout import table
 from requorum.plugin.output.screen import Write
 from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
@@ -99,8 +100,12 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
         return plural(len(hosts), "host")
 
     @abstractmethod
+    def list_members(self) -> Sequence[Sequence[str]]:
+        """Return a heading and one row for each member, which begins with the name of its host."""
+
     def members_table(self) -> str:
-        """Return a table with one row for each member."""
+        """Return the table of the members in the full form."""
+        return table(self.list_members())
 
     @abstractmethod
     def versions(self) -> dict[str, list[str]]:

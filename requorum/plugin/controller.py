@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pickle
 import time
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
@@ -23,8 +22,7 @@ from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_change
 from requorum.plugin.output import last_block
 from requorum.plugin.output.alike import with_alike
 from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
-from requorum.plugin.output.last_block import FailedStep, describe_failures
-from requorum.plugin.output.layout import flowed, labelled, sentence, unique
+from requorum.plugin.output.layout import labelled, sentence, unique
 from requorum.plugin.output.pytest_output import quieten_pytest, take_failures
 from requorum.plugin.output.readiness import ASSUMPTION
 from requorum.plugin.output.screen import Screen
@@ -34,6 +32,10 @@ from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
+from requorum.plugin.screens.ending import Ending, show_ending
+from requorum.plugin.screens.names import HostNames
+from requorum.plugin.screens.next_step import Stop, with_next_step
+from requorum.plugin.screens.state import show_state
 from requorum.plugin.steps.failure import failure_block
 from requorum.plugin.untested_version import OPTION, check_version
 from requorum.remote import RemoteError
@@ -85,6 +87,7 @@ class Controller(StepRunner):
         self._cut_short: list[pytest.TestReport] = []
         self._refused: pytest.Session | None = None
         self._plan_summary = ""
+        self._stop = Stop()
         self._evidence = Evidence(config, run, self._write)
         self._has_ended = self._has_last_block = False
 
@@ -131,7 +134,8 @@ class Controller(StepRunner):
         is_muted = options.IN_FLEET in self._config.stash and not options.shows_every_step(self._config)
         refusals = getattr(option, "dist", "no") != "no"
         if self._is_brief and not run.checks_readiness:
-            return BriefFollower(run.journal, self._write, self.mode, self._screen.status, refusals=refusals)
+            shorten = HostNames(run.inventory.all_names).shorten
+            return BriefFollower(run.journal, self._write, self.mode, self._screen.status, shorten, refusals=refusals)
         return Follower(
             run.journal,
             (lambda text, tone: None) if is_muted else self._write,
@@ -188,26 +192,28 @@ class Controller(StepRunner):
     def _show_survey(self) -> None:
         has_failure_blocks = not self._config.option.collectonly
         shown_later = last_block.blocking_problems(self.run) if has_failure_blocks else ()
-        for text, tone in describe_survey(self.run, shown_later, is_brief=self._is_brief):
+        describe = show_state if self._is_brief else describe_survey
+        for text, tone in describe(self.run, shown_later):
             self._write(text, tone)
         for item in self._procedure.listing():
-            self._write(f"\n{labelled(*item)}")
+            self._write(labelled(*item) if self._is_brief else f"\n{labelled(*item)}")
         if not has_failure_blocks:
             for text in last_block.unshown_refusal(self.run, self._screen.is_shown):
                 self._write(text)
 
     def _refuse(self, session: pytest.Session, why: str, advice: str) -> NoReturn:
         """End the run before any step has started."""
+        self._stop = Stop(reason=why, advice=advice)
         self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
-        self._write("")
         total = tally(self.run.journal)
         changes = describe_run_changes(self.run.journal) if total.changed or total.unknown else UNCHANGED
         if self._is_brief:
-            self._write_last_block(changes, describe_failures(self.run, (), why, advice), [])
+            self._write_screen(changes, total)
         else:
+            self._write("")
             verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
             others = last_block.unshown_refusal(self.run, self._screen.is_shown)
-            self._write_last_block(changes, [], [labelled("reason", why), labelled("next", advice), *others, *verdict])
+            self._write_last_block(changes, [labelled("reason", why), labelled("next", advice), *others, *verdict])
         self._has_last_block = True
         self._refused = session
         raise session.Failed(why)  # unlike pytest.exit, this ends the session without a message from pytest
@@ -279,6 +285,8 @@ class Controller(StepRunner):
         if self.run.changes and self.run.acts:
             should_serve = self._procedure.must_end_serving and not session.testsfailed
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
+        attached = filter(None, map(failure_of, self._failed))
+        self._stop = Stop([failure for failure, _ in attached])
         code = self._end(final, status=int(session.exitstatus))
         if self._is_brief:
             self._failed = list(take_failures(self._config))
@@ -356,7 +364,7 @@ class Controller(StepRunner):
         stopped = self._stopped or bool(self._cut_short)
         self._final = final
         ended = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
-        self._last_record = self._evidence.with_signer(ended)
+        self._last_record = self._evidence.with_signer(with_next_step(ended, self.run, self._stop))
         if self._plan_writer and not self._config.option.collectonly:
             self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
         try:
@@ -393,38 +401,44 @@ class Controller(StepRunner):
         self._has_last_block = True
 
     def _write_brief_ending(self) -> None:
-        """Print the outcome and the evidence. Whatever the operator has to do comes last."""
-        run, ended, total, counts = self.run, self._last_record, Tally(), list[str]()
+        """Print the plan, whatever pytest has to say about a step, and the end of the screen."""
+        total = Tally()
         with suppress(JournalError):  # the outcome matters more than the lists of steps
-            total = tally(run.journal)
-            counts = last_block.counts(run, total)
-        titles = {step.step: f"Step {step.number}: {step.title}" for step in total.failed}
-        failed, others = [], []
+            total = tally(self.run.journal)
+        others = []
+        cut_short = {report.nodeid for report in self._cut_short}  # The end of the screen describes them.
         for report in self._failed:
             step = step_id(report.nodeid)
-            if attached := failure_of(report):
-                changes = attached[1] if run.changes and ended.result != "refused" else ""
-                failed.append(FailedStep(titles.get(step, step), attached[0], changes))
-            else:
+            if not failure_of(report) and report.nodeid not in cut_short:
                 others.append(f"{step}:\n{report.longrepr}")
             others += [f"{name} of {step}:\n{text.rstrip()}" for name, text in report.sections if "std" in name]
-        for text in unique([self._plan_summary, *others]):
+        if self._plan_summary and self._last_record.exit == 0:
+            self._write(self._plan_summary)
+        for text in unique(others):
             self._write(f"{text}\n")
-        hint = " Add -v to see each change." if self._plan_summary and ended.exit == 0 else ""
-        lines = [*last_block.skipped_steps(total.skipped), *counts, *self._approval.summary()]
-        lines += last_block.cluster_state(run, ended, self._final, self._evidence.stated_loss, is_brief=True)
-        self._write_last_block(flowed(self._answer) + hint, describe_failures(run, failed), lines, self._plan_lines)
+        self._write_screen(self._answer, total)
 
-    def _write_last_block(self, answer: str, causes: list[str], state: list[str], plan: Sequence[str] = ()) -> None:
-        """Print the outcome. If it has causes, they follow it directly and end the output, so the rest comes first."""
-        rest = [*state, *self._evidence.lines, *plan]
-        if causes:
-            self._write_lines([*rest, ""] if state else rest)  # After many lines, the outcome would not stand out.
+    def _write_screen(self, answer: str, total: Tally) -> None:
+        seal, report = self._evidence.lines[:1], self._evidence.lines[1:]
+        if self._evidence.is_sealed and not (total.changed or total.unknown):
+            seal = []
+        ending = Ending(
+            self.run,
+            self._last_record,
+            answer,
+            self._stop,
+            total,
+            final=self._final,
+            stated_loss=self._evidence.stated_loss,
+            notes=self._follower.notes if isinstance(self._follower, BriefFollower) else (),
+            evidence=[*self._approval.summary(), *seal, *report],
+        )
+        for text, tone in show_ending(ending):
+            self._write(text, tone)
+
+    def _write_last_block(self, answer: str, state: list[str]) -> None:
         self._write(*last_block.outcome_line(self._last_record, answer, self._procedure.terms))
-        self._write_lines(causes or rest)
-
-    def _write_lines(self, lines: list[str]) -> None:
-        for text in lines:
+        for text in (*state, *self._evidence.lines):
             self._write(text, last_block.tone_of(text))
 
     @property
@@ -449,7 +463,7 @@ class Controller(StepRunner):
         lines += [*last_block.cluster_state(self.run, ended, self._final, self._evidence.stated_loss), *counts]
         lines += [*self._plan_lines, *self._approval.summary()]
         self._write("")
-        self._write_last_block(self._answer, [], lines)
+        self._write_last_block(self._answer, lines)
 
     def _replace_pytests_counts(self, counts: str, *, is_good: bool) -> None:
         """Put these counts in pytest's last line, where each deferred step would otherwise count as passed."""

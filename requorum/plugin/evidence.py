@@ -60,6 +60,7 @@ class Evidence:
         """The headline of the loss in the reports; empty if they have none."""
         self.lines: list[str] = []
         """The end of the last block: the seal and the report."""
+        self.is_sealed = False
         with suppress(OSError):  # this lock keeps `render_missing` out; not every file system has it
             self._descriptor = os.open(run.folder, os.O_RDONLY | os.O_DIRECTORY)
             fcntl.flock(self._descriptor, fcntl.LOCK_SH)
@@ -139,8 +140,9 @@ class Evidence:
     def _seal(self, ended: Ended) -> str:
         run = self._run
         digest = write_seal(run.folder, seal_of(run.folder, ended.signer), self._signer)
+        self.is_sealed = True
         if self._is_brief:
-            return f"{digest} " + ("Signed." if ended.signer else f"Unsigned. {ended.unsigned}")
+            return f"{digest} " + ("Signed." if ended.signer else "Unsigned.")
         return f"{digest}\n" + (f"Signed by {ended.signer}." if ended.signer else f"Unsigned. {ended.unsigned}")
 
     def _write_reports(self) -> str:

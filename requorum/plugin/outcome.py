@@ -36,6 +36,7 @@ DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
 UNCHANGED = "Nothing was changed."
 RERUN = "Run the same command again."
+FIX = "Fix the cause, then run the same command again."
 NEVER_WRITTEN_WARNING = "The v3 store is empty. If this cluster should contain data, restore a snapshot with --restore."
 
 _SERVING = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.UNDELETE)
@@ -57,6 +58,8 @@ class Tally:
     """Changes that were applied, or were attempted and failed."""
     unknown: int = 0
     """Changes that were started and have no known result."""
+    unknown_changes: list[str] = field(default_factory=list)
+    """Their titles."""
     simulated: list[ChangeReport] = field(default_factory=list)
     """The changes that `--plan` would apply."""
     writable_at: str = ""
@@ -102,6 +105,7 @@ def tally(journal: Journal) -> Tally:
     total.changed = sum(change.result in ("done", "failed") for change in log.changes)
     total.simulated = [change for change in log.changes if change.result == "planned"]
     total.left_out, total.unknown = len(unfinished), len(log.unresolved)
+    total.unknown_changes = [title_of(change.shown) for change in log.unresolved]
     return total
 
 
@@ -219,7 +223,6 @@ def _unsuccessful(
 ) -> tuple[str, int, list[str]] | None:
     """Return the result class, exit code and answer of a run whose steps did not all pass; otherwise None."""
     failed = total.failed or status == pytest.ExitCode.TESTS_FAILED  # a full disk can keep a failure out of the journal
-    fix = "Fix the cause, then run the same command again."
     if status == pytest.ExitCode.INTERNAL_ERROR:
         return "internal error", status, ["A bug in Requorum stopped the run. Please report it.", BUG_REPORT]
     if status == pytest.ExitCode.USAGE_ERROR:
@@ -237,9 +240,9 @@ def _unsuccessful(
         )
         return "refused", REFUSED, [why, UNCHANGED]
     if failed and cluster_of(run).procedures.leading.must_end_serving and not total.blocked and count:
-        return "failed", FAILED, [*count, "A step failed, and the other steps continued.", fix]
+        return "failed", FAILED, [*count, "A step failed, and the other steps continued.", FIX]
     if failed:
-        return "failed", FAILED, ["A step failed, and the run did not finish.", fix]
+        return "failed", FAILED, ["A step failed, and the run did not finish.", FIX]
     if total.left_out:
         skipped = f"{plural(total.left_out, 'planned step')} did not run."
         return "failed", FAILED, [skipped, "If a pytest plugin skips tests, disable it."]

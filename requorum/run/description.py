@@ -13,7 +13,7 @@ from requorum.run.diagnosis import Diagnosis, RollbackPlan
 from requorum.run.verdict import Verdict
 
 Item = tuple[str, str]
-"""A label and its text. An item without a label is a paragraph of its own."""
+"""A label and its text. An item without a label is a paragraph of its own. Only -v shows a text that is `Routine`."""
 SomeRun_co = TypeVar("SomeRun_co", bound=BaseRun, covariant=True)
 
 COMPANIONS = "Programs"
@@ -25,6 +25,7 @@ TAKEN, REVISION = "Taken", "Revision"
 """The labels of a snapshot's age and of the bump. Their numbers can grow."""
 REASON = "Reason"
 """The label of why a host is left out. It may have a number that changes, such as the free space."""
+DATA_LOSS = "Data loss"
 NOT_BINDING = (COMPANIONS, PROTECTION, TAKEN, REVISION, REASON)
 """The labels of the items that may change without voiding a confirmation."""
 
@@ -86,6 +87,14 @@ class Description(ABC, Generic[SomeRun_co]):
         """Return the first sentence of the confirmation."""
         verdict = self.run.current_diagnosis.reported_verdict.value
         return f"This run will recover cluster {self.run.inventory.cluster} (verdict: {verdict})."
+
+    def outline(self) -> Iterable[str]:
+        """Return the main actions in their order, a sentence or two for each. The items that they cover are `Routine`."""
+        return ()
+
+    def describe_progress(self) -> str:
+        """Return what the earlier runs of an unfinished recovery have done."""
+        return ""
 
     @property
     def planned(self) -> str:

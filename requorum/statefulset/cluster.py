@@ -16,7 +16,7 @@ from requorum.inventory import Inventory
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.options import RUNBOOK, usage_error
-from requorum.plugin.output.layout import labelled, table
+from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
@@ -132,11 +132,11 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
     def describe_targets(self, hosts: set[str]) -> str:
         return "the StatefulSet and its members"
 
-    def members_table(self) -> str:
+    def list_members(self) -> Sequence[Sequence[str]]:
         rows = []
         for name, replica in self.run.survey.replicas.items():
             rows.append({"pod": name, **describe_replica(replica, self.run.volumes.get(name))})
-        return table([list(rows[0]), *(list(row.values()) for row in rows)])
+        return [list(rows[0]), *(list(row.values()) for row in rows)]
 
     def versions(self) -> dict[str, list[str]]:
         members: dict[str, list[str]] = {}

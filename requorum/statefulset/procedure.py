@@ -11,7 +11,7 @@ from requorum.audit.report import terms
 from requorum.audit.report.terms import Terms
 from requorum.common import invocation
 from requorum.common.text import plural
-from requorum.common.wording import lines
+from requorum.common.wording import Routine, lines
 from requorum.etcd.snapshot import LATEST
 from requorum.run.description import REASON, Description, Item
 from requorum.run.diagnosis import RollbackPlan
@@ -153,7 +153,10 @@ class Recovery(Description[StatefulSetRun]):
         else:
             yield self.terms.noun.capitalize(), f"{pods}, from the snapshot that an earlier run has put on the volumes."
         if self.run.bump:
-            yield "Revision", self.run.bump.announcement
+            yield (
+                "Revision",
+                self.run.bump.announcement if self.run.bump.amount else Routine(self.run.bump.announcement),
+            )
         if clusters := self.run.work.patroni:
             yield from make_plan(clusters, self.run.inventory.decisions).notices
 

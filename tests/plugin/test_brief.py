@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import pytest
 
+from requorum.audit.journal.records import Ended
 from tests.plugin.small_project import CONFTEST, STEPS, Project
 
 TYPED = "requorum recover -i inventory.yaml"
@@ -35,7 +36,7 @@ def steps_in(output: str) -> list[str]:
 @both
 def test_a_step_has_one_line_and_pytest_has_none(project: Project, args: tuple[str, ...]) -> None:
     result = project.run(*args)
-    result.assert_output(0, "The test sets this verdict.", "Data loss: None.", "RECOVERED 3 of 3", "data loss None.")
+    result.assert_output(0, "The test sets this verdict.", "RECOVERED 3 of 3", "data loss None.")
     assert steps_in(result.output) == [
         "ok 20 Touch the others, on b, c",
         "note 30 a: Point of no return: the old cluster ends here.",
@@ -66,7 +67,8 @@ def test_verbose_keeps_the_full_listing(project: Project) -> None:
 def test_hosts_that_differ_have_their_own_lines(project: Project, args: tuple[str, ...]) -> None:
     result = project.run(*args, at_40_c="postcondition")
     assert steps_in(result.output)[-2:] == ["ok 40 Touch one by one, on b", "FAILED 40 Touch one by one, on c"]
-    result.assert_output(1, "on c expected it is touched found it is gone again", "This run has applied 5 changes")
+    result.assert_output(1, "Step 40: Touch one by one, on c", "it is touched", "it is gone again")
+    assert result.output.splitlines()[-1].endswith(TYPED)
     assert "===" not in result.output
 
 
@@ -88,9 +90,8 @@ def test_notes(etcd):
 def test_a_refusal_ends_with_the_cause_and_the_command(project: Project) -> None:
     result = project.run(survey="shared remedy")
     assert result.exit == 6
-    assert result.output.splitlines()[-5:] == [
+    assert result.output.splitlines()[-4:] == [
         "cause     [host-unreachable] b, c: It is unreachable.",
-        "details   requorum explain host-unreachable",
         "next      Bring the host up, then rerun.",
         "          bring up more hosts",
         f"rerun     {TYPED}",
@@ -102,10 +103,13 @@ def test_a_missing_confirmation_ends_with_the_command_that_gives_it(project: Pro
     assert (result.exit, result.output.splitlines()[-1].strip()) == (6, f"{TYPED} --confirm small")
 
 
-def test_a_plan_lists_actions(project: Project) -> None:
-    result = project.start("--plan").finish()
-    result.assert_output(0, "planned 20 Touch the others, on b, c", "Data loss: None.", "would apply 5 changes")
-    assert "touch /20" not in result.output
+def test_only_a_verbose_plan_has_its_steps_and_its_approval(project: Project) -> None:
+    brief, verbose = project.start("--plan").finish(), project.start("--plan", "-v").finish()
+    for detail in ("Touch the others", "touch /20", "--plan-file", "seal"):
+        assert (detail in brief.output, detail in verbose.output) == (False, True), detail
+    [command] = {ended.next_command for ended in project.records(Ended)}
+    assert brief.output.splitlines()[-1].strip() == command
+    assert command.startswith(TYPED)
 
 
 @both

@@ -82,7 +82,7 @@ def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
     advice = f"requorum plan -i {lab3.inventory_path}"
     assert_outcome(requorum("check"), exit=1, outcome="failed", verdict="lost", says=[advice])
     refused = within(30, requorum("recover", "--survivor", lab3.host(lost_hosts(lab3)[0]).name))
-    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=["requorum explain survivor-"])
+    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=["[survivor-"])
     assert_outcome(
         within(50, requorum("plan")), exit=0, outcome="plan", verdict="lost", says=["`requorum abort` undoes"]
     )

@@ -15,6 +15,8 @@ from requorum.run.verdict import Verdict
 
 SLOW_HOST_SECONDS = 1.0
 _READS = {"facts": "to respond", "data": "to send its WAL and database", "ports": "to probe the unreachable members"}
+_ETCD_WORDS = {"unhealthy": "does not serve", "failed": "has failed", "restarting": "keeps restarting"}
+_DATA_WORDS = {"none": "gone", "no WAL": "only a database", "empty": "has no writes"}
 
 
 def describe_wait(run: Run, began: float, now: float) -> list[str]:
@@ -43,7 +45,39 @@ def describe_wait(run: Run, began: float, now: float) -> list[str]:
 
 def members_table(run: Run) -> str:
     """Return a table with one row per host of the inventory. A dash stands for a value that was not read."""
-    rows = [("host", "reachable", "etcd state", "data", "last index")]
+    return table([("host", "reachable", "etcd state", "data", "last index"), *_list_rows(run)])
+
+
+def list_members(run: Run) -> list[tuple[str, str, str]]:
+    """Return that table in the operator's words, with the revision in place of the index."""
+    rows = [("host", "etcd", "data")]
+    for name, reachable, state, data, _ in _list_rows(run):
+        facts = run.reached.get(name)
+        status = facts.api.status if facts else None
+        if reachable != "yes":
+            rows.append((name, "unreachable" if reachable == "no" else reachable, "-"))
+        elif state == "unhealthy" and status is not None and not status.leader:
+            rows.append((name, "has no leader", _describe_data(run, facts, data)))
+        else:
+            rows.append((name, _ETCD_WORDS.get(state, state), _describe_data(run, facts, data)))
+    return rows
+
+
+def _describe_data(run: Run, facts: HostFacts | None, state: str) -> str:
+    if facts is None or state not in ("present", "stale", "restored", "other cluster"):
+        return _DATA_WORDS.get(state, state)
+    diagnosis = run.current_diagnosis
+    # Data is called intact only if it was read from disk, and the plan relies on it.
+    is_kept = diagnosis.acts and not diagnosis.restore and facts.name in (*diagnosis.members, *diagnosis.to_start)
+    if state == "present" and is_kept and facts.data is not None:
+        state = "intact"
+    if facts.api.status is not None:
+        return f"{state}, revision {facts.api.status.revision}"
+    return f"{state}, revision {facts.data.revision}" if facts.data and facts.data.revision else state
+
+
+def _list_rows(run: Run) -> list[tuple[str, str, str, str, str]]:
+    rows = []
     for name, facts in run.all_hosts.items():
         if isinstance(facts, EmptiedHost):
             rows.append((name, "yes", "stopped", "none", "-"))
@@ -65,7 +99,7 @@ def members_table(run: Run) -> str:
             rows.append((name, "yes", state, data, _last_index(facts)))
         else:
             rows.append((name, "yes", "client only", "-", "-"))
-    return table(rows)
+    return rows
 
 
 def _etcd_state(facts: HostFacts) -> str:

@@ -7,10 +7,11 @@ the diagnosis, which the workers receive.
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from copy import copy
 
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.procedures import outline
 from requorum.hosts.recovery.run import Run
 from requorum.run.description import Description
 
@@ -62,6 +63,12 @@ class Procedure(Description[Run]):
         """Return whether the run is about this procedure. There is no diagnosis if the survey has failed."""
 
     # Asked of the procedure after which the run is named
+
+    def outline(self) -> Iterable[str]:
+        return outline.list_actions(self.run)
+
+    def describe_progress(self) -> str:
+        return outline.describe_progress(self.run)
 
     def describe_for_abort(self) -> tuple[str, str]:
         """Return a sentence that identifies the unfinished work, and the state to which an abort returns."""

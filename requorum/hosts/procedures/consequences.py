@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from requorum.common import invocation
+from requorum.common.wording import Routine
 from requorum.etcd.bump import Bump
 from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.hosts.diagnosis.verdict.dataless import is_fence_unwritable
@@ -20,7 +21,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.run.description import PROTECTION, REASON, REVISION, Item
 from requorum.run.patroni.plan import PatroniPlan
 
-FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
+FENCE_NOTICE = Routine("etcd will stay stopped there, even across reboots, until the host rejoins.")
 
 
 def membership_changes(run: Run) -> Iterator[Item]:
@@ -59,7 +60,8 @@ def no_return_notice(what: str, *, has_site_steps: bool) -> str:
 def bump_notice(bump: Bump) -> str:
     """Return whether the revision will be bumped, and which clients must be restarted if not."""
     clients = bump.clients_to_restart
-    return f"{bump.announcement}\nAfterwards, restart {clients}." if clients else bump.announcement
+    notice = f"{bump.announcement}\nAfterwards, restart {clients}." if clients else bump.announcement
+    return notice if bump.amount else Routine(notice)  # The result lists that restart as a task.
 
 
 def second_cluster(run: Run) -> Iterator[Item]:
@@ -70,7 +72,10 @@ def second_cluster(run: Run) -> Iterator[Item]:
 
 def about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
     """Return an item that lists hosts and says what will happen to them; nothing if there are no hosts."""
-    return [(label, f"{', '.join(hosts)}. {text}")] if hosts else []
+    if not hosts:
+        return []
+    item = f"{', '.join(hosts)}. {text}"
+    return [(label, Routine(item) if isinstance(text, Routine) else item)]
 
 
 def _other_cluster(diagnosis: HostDiagnosis) -> Iterator[Item]:
@@ -95,11 +100,13 @@ def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     yield from about(to_fence, "Fence", FENCE_NOTICE)
     yield from about(to_stop, "No fence", "etcd will only be stopped there. It has too few peers to form a cluster.")
     if not to_fence and not emptied_hosts(run.survey):
-        yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
+        yield "Fence", Routine("No further host will be fenced." if diagnosis.others else "No host will be fenced.")
     yield from about(
         unreachable_hosts(run),
         "No SSH",
-        "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
+        Routine(
+            "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then."
+        ),
     )
     yield from without_member(run)
     lost = list(filter(run.inventory.consent.keeps_stopped, diagnosis.others))
@@ -107,7 +114,7 @@ def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     yield from describe_left_out(diagnosis)
     yield from unreachable_client_hosts(run)
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
-    yield from about(removed, "Remove", "These entries will be removed from the member list.")
+    yield from about(removed, "Remove", Routine("These entries will be removed from the member list."))
     yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
 
 
@@ -174,7 +181,7 @@ def _is_fenced(run: Run, name: str) -> bool:
 
 def _joins(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
     new = run.hosts(Role.NEW_MEMBERS)
-    yield from about(new, "Rejoin", "Old data there will be moved aside, never deleted.")
+    yield from about(new, "Rejoin", Routine("Old data there will be moved aside, never deleted."))
     listed = [name for name in diagnosis.joiners if name not in new]
     yield from about(listed, "Rejoin", "Already in the member list. etcd will start with the data that is there.")
     for order in run.orders():

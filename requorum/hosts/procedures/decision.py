@@ -25,11 +25,11 @@ from requorum.hosts.procedures import without_login
 from requorum.hosts.procedures.joiners import leave_out_unfit
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
-from requorum.hosts.procedures.repair import Repairable
 from requorum.hosts.recovery.backups.fetch import check_reports_location
 from requorum.hosts.recovery.run import Login, Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.offline.backups.snapshot_file import read_users
+from requorum.run.causes import Repairable
 from requorum.run.diagnosis import ChosenForce
 from requorum.run.outlook import add_decisions
 

@@ -21,8 +21,7 @@ from requorum.hosts.diagnosis.preflight.hosts import (
 from requorum.hosts.diagnosis.preflight.start_failures import port_conflicts
 from requorum.hosts.diagnosis.verdict.dataless import can_stay_unfenced, is_dataless, is_fence_unwritable
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.procedures.registry import Authority, uncorrected
-from requorum.hosts.procedures.restore.preflight import check_restorable
+from requorum.hosts.procedures.registry import Authority, check_restorable, uncorrected
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from requorum.audit.report.terms import RECOVERY
+from requorum.common.wording import Routine
 from requorum.hosts import operations
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import consequences
@@ -39,9 +40,9 @@ class RecoveryProcedure(Procedure):
 
     def consequences(self) -> Iterator[Item]:
         if self.run.current_diagnosis.verdict is Verdict.LOST:
-            yield "Survivor", f"{self.survivor}. A new cluster will be forced from its data."
+            yield "Survivor", Routine(f"{self.survivor}. A new cluster will be forced from its data.")
         else:
-            yield "Survivor", f"{self.survivor}. Membership changes will go through it."
+            yield "Survivor", Routine(f"{self.survivor}. Membership changes will go through it.")
         if self.run.current_diagnosis.is_force_chosen:
             yield "Choice", _CHOSEN_FORCE
         yield from consequences.membership_changes(self.run)
@@ -73,5 +74,5 @@ def _point_of_no_return(run: Run, diagnosis: HostDiagnosis, *, has_site_steps: b
     elif diagnosis.joiners or find_hosts_to_learn(run):
         what = "adding the first member"
     else:
-        return "The member list will not change."
+        return Routine("The member list will not change.")
     return consequences.no_return_notice(what, has_site_steps=has_site_steps)

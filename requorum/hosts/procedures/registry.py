@@ -24,6 +24,7 @@ from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.procedures.recovery import RecoveryProcedure
 from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.replace import ReplaceMembers
+from requorum.hosts.procedures.restore.preflight import check_restorable as check_restorable
 from requorum.hosts.procedures.restore.salvage.procedure import SalvageProcedure
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.procedures.v2.fixture import V2Store as V2Store

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import ClassVar, NamedTuple
 
 from requorum.audit.journal.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.report.terms import REPAIR
 from requorum.common import bundle, invocation
 from requorum.common.problems import Problem
+from requorum.common.wording import Routine
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.unfinished_repairs import Overtaken, PostponedRepairs
@@ -31,13 +32,6 @@ from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork, RollbackPlan
 from requorum.run.roles import CONTROL_NODE, REPAIR_ROLE, LocalRole
 from requorum.run.verdict import Verdict
-
-
-@dataclass(frozen=True)
-class Repairable:
-    """The plan of a check: the faults that a recovery would repair."""
-
-    faults: tuple[Problem, ...] = ()
 
 
 class _Planned(NamedTuple):
@@ -241,7 +235,7 @@ class Repair(Procedure):
         return replace(diagnosis.with_plan(postponed), proof=(*diagnosis.proof, news))
 
     def _describe_pending(self, work: RepairWork) -> str:
-        return f"A repair is pending on {', '.join(work.hosts)}: {self.title}."
+        return Routine(f"A repair is pending on {', '.join(work.hosts)}: {self.title}.")
 
     def _add_undo(self, found: HostDiagnosis, plan: RollbackPlan) -> HostDiagnosis:
         if self.is_irreversible:
@@ -280,7 +274,7 @@ class Repair(Procedure):
             yield "", self._too_late()
         elif self.no_return:
             abort = invocation.name("abort")
-            yield "", f"However, the repair has its own point of no return:\n{abort} is refused after {self.no_return}."
+            yield "", f"The repair's point of no return is {self.no_return}.\nAfter that, {abort} is refused."
 
     def plan_roles(self) -> Mapping[str, Collection[str]]:
         return {REPAIR_ROLE + self.name: self.work.hosts}

@@ -11,11 +11,13 @@ import pytest
 from requorum.audit.journal.legacy import NOT_ASKED
 from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
 from requorum.common import invocation
+from requorum.common.wording import Routine
 from requorum.plugin.cluster import cluster_of
-from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
+from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.pytest_output import uncaptured
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.run_hooks import hooks_of
+from requorum.plugin.screens.plan import show_plan
 from requorum.plugin.signals import STOP_SIGNALS
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
@@ -39,22 +41,20 @@ class NotConfirmedError(AdvisedError):
     """The operator did not confirm, or could not be asked."""
 
 
-def confirmation_text(run: BaseRun, *, is_brief: bool = False) -> str:
+def confirmation_text(run: BaseRun) -> str:
     """Return the text that the operator confirms: what will happen and what may be lost."""
-    return _render(run, [*_consequences(run), *_broken_locks(run)], is_brief=is_brief)
+    return _render([*_consequences(run), *_broken_locks(run)])
 
 
 def plan_summary(run: BaseRun, *, is_brief: bool = False) -> str:
     """Return the summary that ends `--plan`. It is the confirmation without the locks, which a plan never breaks."""
-    noun = cluster_of(run).procedures.leading.planned
-    heading = f"Summary: what a {noun} of cluster {run.inventory.cluster} will do"
-    return _render(run, [("", heading), *_items(run)], is_brief=is_brief)
-
-
-def _render(run: BaseRun, items: Sequence[Item], *, is_brief: bool) -> str:
-    """Lay out the items. The brief form takes fewer lines, but leaves nothing out."""
     if is_brief:
-        items = [(label, flowed(text)) for label, text in merge_hosts(items, run.inventory.all_names)]
+        return show_plan(run, list(_items(run)))
+    noun = cluster_of(run).procedures.leading.planned
+    return _render([("", f"Summary: what a {noun} of cluster {run.inventory.cluster} will do"), *_items(run)])
+
+
+def _render(items: Sequence[Item]) -> str:
     return "\n".join(wrap(text, f"{label + ':':10} " if label else "") for label, text in items)
 
 
@@ -74,7 +74,7 @@ def _items(run: BaseRun) -> Iterator[Item]:
     for procedure in procedures.active:
         yield from procedure.consequences()
     if run.inventory.decisions and not procedures.leading.terms.is_rollback:
-        yield "Decided", " ".join(f"`{flag}`" for flag in run.inventory.decisions.flags)
+        yield "Decided", Routine(" ".join(f"`{flag}`" for flag in run.inventory.decisions.flags))
     yield from hooks_of(run).describe_commands()
     yield from hooks_of(run).describe_client_changes()
     yield from procedures.leading.exceptions()
@@ -92,15 +92,15 @@ def _broken_locks(run: BaseRun) -> Iterator[Item]:
 
 
 def confirm(run: BaseRun, config: pytest.Config, write: Write) -> None:
-    """Show what will happen, get the confirmation and record it with the text.
+    """Show what will happen, get the confirmation and record it with the full text.
 
     The text is shown even if the confirmation comes from the command line or the inventory.
 
     Raises:
         NotConfirmedError: the operator typed something else, or there is no terminal.
     """
-    text = confirmation_text(run, is_brief=is_brief(config))
-    write(f"\n{text}", "")
+    text = confirmation_text(run)
+    write(show_plan(run, [*_items(run), *_broken_locks(run)]) if is_brief(config) else f"\n{text}", "")
     listing = (labelled(*item) for item in cluster_of(run).procedures.leading.listing())
     text = "\n\n".join((*listing, text))  # the text refers to the listing, which is already on the screen
     ask(run, config, write, text, run.keep(CONFIRMATION, f"{text}\n".encode(errors="backslashreplace")))

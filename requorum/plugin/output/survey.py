@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from textwrap import indent
 
 from requorum.common.problems import Problem
-from requorum.common.wording import Routine
 from requorum.plugin.cluster import cluster_of
-from requorum.plugin.output.alike import merge_alike
-from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled
+from requorum.plugin.output.layout import LABEL_WIDTH, flatten, labelled
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import hooks_of
 from requorum.run.base_run import BaseRun
@@ -29,7 +25,7 @@ _MEANINGS = {
     Verdict.UNDELETE: "The cluster accepts writes, so deleted keys can be brought back.",
     Verdict.RESTARTABLE: "The cluster can be brought back without forcing a new one.",
     Verdict.UNFINISHED: "No new cluster has to be forced, but recovery steps are pending.",
-    Verdict.LOST: "Quorum is lost and cannot return by itself.",
+    Verdict.LOST: "The cluster has no quorum, and cannot regain it by itself.",
     Verdict.RESTORE: "A new cluster is to start from the snapshot.",
     Verdict.UNPROVEN: "It could not be established that a recovery is safe.",
 }
@@ -69,40 +65,24 @@ def reporting_progress(run: BaseRun, write: Write, status: Callable[[str], None]
             status("")
 
 
-def describe_survey(
-    run: BaseRun, shown_later: Sequence[Problem] = (), *, is_brief: bool = False
-) -> list[tuple[str, str]]:
-    """Return the verdict, the members table and the evidence, each with its tone.
-
-    The evidence leaves out the problems in `shown_later`, because they get a failure block with their remedies.
-    """
+def explain_verdict(run: BaseRun, usual: str = "") -> str:
+    """Return what the verdict means. `usual` replaces the sentence for a verdict that needs no special one."""
     diagnosis = run.current_diagnosis
+    meanings = (diagnosis.meaning, *(procedure.explain_verdict() for procedure in cluster_of(run).procedures.all))
+    return next(filter(None, meanings), usual or _MEANINGS[diagnosis.verdict])
+
+
+def list_evidence(run: BaseRun, shown_later: Sequence[Problem]) -> list[str]:
+    """Return the evidence for the verdict, without the problems that get a failure block with their remedies."""
     postponed = [flatten(problem.headline) for problem in shown_later]
-    evidence = [line for line in diagnosis.proof if not any(flatten(line) in headline for headline in postponed)]
-    procedures = cluster_of(run).procedures.all
-    meanings = (diagnosis.meaning, *(one.explain_verdict() for one in procedures))
-    meaning = next(filter(None, meanings), _MEANINGS[diagnosis.verdict])
-    if is_brief:
-        heading = labelled(
-            "verdict", f"{diagnosis.reported_verdict.value} (cluster {run.inventory.cluster}). {meaning}"
-        )
-        items = [(label, flowed("\n".join(texts))) for one in procedures for label, *texts in one.inputs()]
-        notable = [line.partition(": ") for line in evidence if not isinstance(line, Routine)]
-        hosts = run.inventory.all_names
-        pairs = [(one[0], one[2]) if one[0].split(" on ")[-1] in hosts else ("", "".join(one)) for one in notable]
-        pairs = [(subject, _without_causes(subject, text, shown_later)) for subject, text in pairs]
-        if merged := [": ".join(filter(None, pair)) for pair in merge_alike(pairs)]:
-            items.append(("evidence", flowed("\n".join(merged))))
-        members = indent(cluster_of(run).members_table(), " " * LABEL_WIDTH)
-        return [(heading, "bold"), (members, ""), *((labelled(*item), "") for item in items)]
-    heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.reported_verdict.value}", meaning)
+    return [line for line in run.current_diagnosis.proof if not any(flatten(line) in text for text in postponed)]
+
+
+def describe_survey(run: BaseRun, shown_later: Sequence[Problem] = ()) -> list[tuple[str, str]]:
+    """Return the verdict, the members table and the evidence, each with its tone."""
+    verdict, evidence = run.current_diagnosis.reported_verdict.value, list_evidence(run, shown_later)
+    heading = labelled("cluster", f"{run.inventory.cluster}: {verdict}", explain_verdict(run))
     parts = [(f"\n{heading}", "bold"), (f"\n{cluster_of(run).members_table()}", "")]
-    parts += [(f"\n{labelled(*item)}", "") for one in procedures for item in one.inputs()]
+    for procedure in cluster_of(run).procedures.all:
+        parts += [(f"\n{labelled(*item)}", "") for item in procedure.inputs()]
     return [*parts, (f"\n{labelled('evidence', *evidence)}", "")] if evidence else parts
-
-
-def _without_causes(subject: str, text: str, causes: Sequence[Problem]) -> str:
-    """Return the evidence about a host without the sentences that a cause on that host repeats, unless none is left."""
-    said = flatten(" ".join(one.summary for one in causes if one.host and one.host == subject.split(" on ")[-1]))
-    sentences = re.split(r"(?<=\.) (?=[A-Z]|etcd)", text)
-    return " ".join(one for one in sentences if flatten(one) not in said) or text

@@ -253,17 +253,27 @@ class _Wait:
 
 
 class BriefFollower(Follower):
-    """Prints every note, and the steps that changed or verified something. The last block explains the failures.
+    """Prints the notes of a recovery, and the steps that changed or verified something. The last block explains the failures.
 
     Args:
         status: shows what is running, in a line that the next call replaces.
+        shorten: shortens the names in a list of hosts.
     """
 
     def __init__(
-        self, journal: Journal, write: Write, mode: Mode, status: Callable[[str], None], *, refusals: bool = False
+        self,
+        journal: Journal,
+        write: Write,
+        mode: Mode,
+        status: Callable[[str], None],
+        shorten: Callable[[str], str],
+        *,
+        refusals: bool = False,
     ) -> None:
         super().__init__(journal, write, mode, refusals=refusals)
-        self._show_status = status
+        self._show_status, self._shorten = status, shorten
+        self.notes: list[str] = []
+        """The notes of a check or a plan. They are printed at its end, unless there is a failure to show."""
         self._by_title: dict[tuple[float, str], _Step] = {}
         self._by_id: dict[str, _Step] = {}
         self._waits: dict[str, _Wait] = {}
@@ -301,6 +311,8 @@ class BriefFollower(Follower):
             case PhaseEnded():
                 self._waits.pop(record.step, None)
             case Noted() if record.topic not in SHOWN_ELSEWHERE:
+                if self._mode == "plan" and "action" in step.phases:
+                    return  # It only narrates the simulation.
                 step.notes.append((record.text, record.host))
                 if len(step.hosts) == 1:
                     self._print_notes(step)
@@ -320,11 +332,8 @@ class BriefFollower(Follower):
             self._print_step(step)
 
     def _is_listed(self, step: _Step, record: StepEnded) -> bool:
-        if record.outcome in ("blocked", "skipped") or self._mode == "checks":
+        if record.outcome in ("blocked", "skipped") or self._mode in ("checks", "plan"):
             return False
-        if self._mode == "plan":
-            may_act = record.outcome == "deferred" and "action" in step.phases
-            return may_act or (record.outcome == "passed" and record.host in step.changed)
         if self._mode == "preconditions":
             return record.outcome != "passed" or "precondition" in step.phases
         if record.outcome == "interrupted" or record.host in step.changed or step.has_waited:
@@ -334,24 +343,23 @@ class BriefFollower(Follower):
     def _print_step(self, step: _Step) -> None:
         self._print_notes(step)
         took = duration(step.began, step.last) if self._is_live and step.results else ""
-        results = [
-            (("planned", "") if self._mode == "plan" else (self._status(end), end.outcome), end.host)
-            for end in step.results
-            if self._is_listed(step, end)
-        ]
+        results = [((self._status(end), end.outcome), end.host) for end in step.results if self._is_listed(step, end)]
         for (status, tone), hosts in grouped(results).items():
-            text = ", on ".join(filter(None, (step.hosts[0].title, _names(step, hosts))))
+            text = ", on ".join(filter(None, (step.hosts[0].title, self._shorten(_names(step, hosts)))))
             self._print_line(step, status, text + took, tone)
         step.results.clear()
 
     def _print_notes(self, step: _Step) -> None:
         for text, hosts in grouped(step.notes).items():
-            self._print_line(step, "note", ": ".join(filter(None, (_names(step, hosts), text))), "")
+            self._print_line(step, "note", ": ".join(filter(None, (self._shorten(_names(step, hosts)), text))), "")
         step.notes.clear()
 
     def _print_line(self, step: _Step, status: str, text: str, tone: str) -> None:
-        if self._mode == "checks":
-            self._write(labelled(status, text), tone)
+        if self._mode in ("checks", "plan"):
+            if status == "note":
+                self.notes.append(labelled(status, text))
+            else:
+                self._write(labelled(status, text), tone)
             return
         clock = f"{step.last[11:19]}Z".ljust(LABEL_WIDTH) if self._is_live else ""
         self._write(wrap(text, f"{clock}{status_and_number(status, step.hosts[0].number, 12)}  "), tone)
@@ -362,7 +370,7 @@ class BriefFollower(Follower):
                 step = self._by_id[name]
                 wait.is_announced = step.has_waited = True
                 self._print_notes(step)
-                where = "" if wait.host == CONTROL_NODE else f"{wait.host}: "
+                where = "" if wait.host == CONTROL_NODE else f"{self._shorten(wait.host)}: "
                 self._print_line(step, "waiting", where + wait.what, "")
         if self._running is None:
             self._show_status("")

@@ -27,7 +27,7 @@ from requorum.plugin import options
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.confirm import NotConfirmedError, plan_summary
 from requorum.plugin.output.layout import labelled
-from requorum.plugin.output.screen import Write, is_brief
+from requorum.plugin.output.screen import Write
 from requorum.plugin.plans import differences as plan_differences
 from requorum.plugin.plans.basis import hash_site_files, placeholders_of, simulated_changes
 from requorum.plugin.plans.simulation import SimulationError, simulate
@@ -208,8 +208,6 @@ class PlanWriter:
                 path.unlink()
             return [labelled("plan", f"No {plan_file.NAME} was written: {error}")]
         command = f"{invocation.command('recovery')} --plan-file {shlex.quote(str(path))}"
-        if is_brief(self._config):
-            return [labelled("plan", f"SHA-256 {digest}. Once it is approved, run:", f"  {command}")]
         return [labelled("plan", f"  {path}", f"SHA-256 {digest}", "Once it is approved, run:", f"  {command}")]
 
     def _obstacle(self, *, has_passed: bool) -> str:

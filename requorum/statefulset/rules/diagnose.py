@@ -265,7 +265,7 @@ def _describe_state(survey: Survey) -> Diagnosis:
             Verdict.UNPROVEN, (f"Too few members serve for a quorum, even with {names}, which Requorum cannot ask.",)
         )
     if not serving:
-        return Diagnosis(Verdict.UNPROVEN, ("No member serves a linearizable read.",))
+        return Diagnosis(Verdict.UNPROVEN, (Routine("No member serves a linearizable read."),))
     # The members serve different data, and their answers do not show which is the real one.
     if len(survey.histories) > 1:
         return Diagnosis(Verdict.UNPROVEN, ())

@@ -30,13 +30,13 @@ from requorum.hosts.plugin.survey import members_table
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import Procedures
-from requorum.hosts.procedures.repair import Repairable
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.hosts.survey.surveyor import IdleHostError, ReprovisionedError
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
 from requorum.remote import Remote
+from requorum.run.causes import Repairable
 from requorum.run.diagnosis import RepairWork
 from requorum.run.performance.findings import Performance
 from requorum.run.unknown import UnreachableHost

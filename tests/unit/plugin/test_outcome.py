@@ -14,6 +14,7 @@ from requorum.api import NO_CERTIFICATES, check_verdict, postcondition, require
 from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
+    Ended,
     Mode,
     Noted,
     Planned,
@@ -31,8 +32,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.plugin import controller
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome
-from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flatten
+from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.steps.failure import Failure, StepFailedError
 from requorum.plugin.steps.step import StepContext, note, set_current_step
 from requorum.run.unknown import UnreachableHost
@@ -293,7 +294,7 @@ def test_a_failed_check_prints_the_commands_of_a_refusal_once(tmp_path: Path, co
     current = replace(run(tmp_path, Verdict.UNPROVEN), mode="checks", diagnosis=diagnosis)
     [problem] = check_verdict(diagnosis, Verdict.HEALTHY)
     failure = Failure("postcondition", "nothing changed", "control node", "healthy", (), (problem.remedy,), (problem,))
-    output = "\n".join(describe_failures(current, [FailedStep("The verdict is healthy", failure, "")]))
+    output = with_next_step(Ended("failed", 1, "unproven", "", (), (), "", ""), current, Stop([failure])).next_step
     assert output.count("cp old new") == 1
 
 

@@ -187,7 +187,7 @@ class FakeCluster(ABC):
     def _examine(self, mode: str, flags: Decisions, result: Result) -> Iterator[ManagedCluster | None]:
         """Yield the surveyed cluster, or None if the survey itself refuses."""
         directory = Path(tempfile.mkdtemp(dir=self.directory))
-        inventory = with_decisions(inventories.load(self._write_inventory(directory)), flags)
+        inventory = with_decisions(inventories.load(self.write_inventory(directory)), flags)
         request = Request(decisions=flags, to_revision=self.situation.to_revision)
         if self.situation.restore and mode == "recovery":
             (directory / "snapshot.db").write_bytes(self.situation.restore.snapshot())
@@ -204,7 +204,7 @@ class FakeCluster(ABC):
             yield cluster
         assert not self._unknown, self._unknown[0]
 
-    def _write_inventory(self, directory: Path) -> Path:
+    def write_inventory(self, directory: Path) -> Path:
         document = {"cluster": "prod", **self.connect()}
         if self.situation.keys:
             document["etcd"] = {**document.get("etcd", {}), **self.situation.keys}

@@ -146,7 +146,7 @@ def test_the_comparison_does_not_damage_the_new_backup_of_a_statefulset(tmp_path
     fake = FAKES["statefulset"](later(CURRENT), tmp_path, monkeypatch)
     monkeypatch.undo()  # The fake has disabled the journal.
     monkeypatch.setattr(statefulset_backup, "Kubectl", partial(fake_statefulset.FakeKubectl, fake))
-    inventory = load(fake._write_inventory(tmp_path))
+    inventory = load(fake.write_inventory(tmp_path))
     recipients = (new_key(tmp_path / "key"),)
     for _ in range(2):
         outcome = take_backup(inventory, tmp_path / "backups", 1, recipients, statefulset_backup.StatefulSetJob)

@@ -16,7 +16,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Evidence, Problem
-from requorum.common.wording import command, lines, rerun_with
+from requorum.common.wording import Routine, command, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
@@ -131,7 +131,8 @@ class Selection:
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
         heading = f"The hosts have {len(histories)} separate histories. A higher revision does not mean newer data."
-        return (lines(heading, *table, *dict.fromkeys(notes), *self._describe_choices()),)
+        choices = lines(*dict.fromkeys(notes), *self._describe_choices())
+        return (heading, Routine(lines(*table)), choices) if choices else (heading, lines(*table))
 
     def _describe_choices(self) -> list[str]:
         choices = []

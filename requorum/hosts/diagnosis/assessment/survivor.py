@@ -331,7 +331,7 @@ def _explain_choice(
     evidence = (
         *(Routine(f"Candidate {candidate.description}.") for candidate in eligible),
         *_describe_refusals(ranked),
-        f"The survivor is {chosen.name}. {reason}",
+        Routine(f"The survivor is {chosen.name}. {reason}"),
         *describe_uncommitted(chosen),
     )
     loss = loss_if_forced(chosen, lacks)
@@ -491,12 +491,17 @@ def describe_uncommitted(survivor: Candidate) -> tuple[str, ...]:
     notes = []
     if survivor.committed > survivor.commit:
         notes.append(
-            f"The database of {survivor.name} is at index {survivor.consistent_index}, ahead of its commit index "
-            f"{survivor.commit}. The commit index will be raised, or joiners would lack those entries."
+            Routine(
+                f"The database of {survivor.name} is at index {survivor.consistent_index}, ahead of its commit index "
+                f"{survivor.commit}. The commit index will be raised, or joiners would lack those entries."
+            )
         )
     if survivor.tail is not None and survivor.tail.count:
         fate = "are kept" if survivor.keep_tail else "are discarded (`keep_tail: false`)"
-        notes.append(f"The uncommitted WAL entries of {survivor.name} {fate}: {survivor.tail.description}.")
+        note = f"The uncommitted WAL entries of {survivor.name} {fate}: {survivor.tail.description}."
+        notes.append(Routine(note) if survivor.keep_tail else note)
     if survivor.keep_tail and survivor.last_kept > survivor.commit:
-        notes.append("Writes that timed out for their clients, or that the lost majority overwrote, may appear.")
+        notes.append(
+            Routine("Writes that timed out for their clients, or that the lost majority overwrote, may appear.")
+        )
     return tuple(notes)

@@ -23,6 +23,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from requorum.common.wording import Routine
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.assessment.histories import History
 from requorum.hosts.diagnosis.assessment.hosts import Standing, assess_discarded, note_interference
@@ -141,7 +142,7 @@ def _judge(hosts: Hosts) -> HostDiagnosis:
     can_rejoin = hosts.healthy or any(not candidate.fault for candidate in hosts.candidates)
     diagnosis = replace(diagnosis, assessments=assessed if can_rejoin else unreplaced)
     diagnosis = replace(
-        diagnosis, proof=(*diagnosis.proof, *map(str, diagnosis.replaced), *moves.describe_moves(hosts))
+        diagnosis, proof=(*diagnosis.proof, *map(Routine, diagnosis.replaced), *moves.describe_moves(hosts))
     )
     if diagnosis.possible_loss:  # A refusal without a plan states no loss.
         given_up = tuple(excess.loss for excess in hosts.excess)

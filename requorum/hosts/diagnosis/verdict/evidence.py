@@ -46,7 +46,8 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
 def describe_failed_voter(voter: ClassifiedMember, *, is_unseen: bool) -> str:
     """Describe a voter that is not known to be healthy. `is_unseen`: its host is up, but could not be surveyed."""
     state = "could not be queried, and may be healthy" if is_unseen else "does not respond"
-    return f"Member {voter.member.name} on {voter.host or 'an unknown host'} {state}."
+    line = f"Member {voter.member.name} on {voter.host or 'an unknown host'} {state}."
+    return Routine(line) if voter.host and not is_unseen else line
 
 
 def describe_unserved_quorum(hosts: Hosts) -> tuple[str, ...]:
@@ -79,18 +80,18 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
         subject += " (added, no start recorded)"
     facts = voter.facts
     if facts is None:
-        return f"{subject}: {_describe_unreached(voter, outage)}"
+        line = f"{subject}: {_describe_unreached(voter, outage)}"
+        return Routine(line) if voter.host else line
     if facts.name in outage.hosts.discarded:  # Its data belongs to another history, and says nothing about this voter.
         return f"{subject}: {outage.hosts.assessments[facts.name].reason} {describe_state(facts)}"
     if voter.state is MemberState.REPLACED:
-        return f"{subject}: It cannot return with its data. {describe_state(facts)}"
+        return Routine(f"{subject}: It cannot return with its data. {describe_state(facts)}")
     if voter.state is MemberState.HALF_FORCED:
         return f"{subject}: A forced start began but elected no leader. It can only be forced again."
     if voter.state is MemberState.INTACT:
         return Routine(f"{subject}: Its data is intact. {describe_state(facts)}")
-    line = f"{subject}: {as_sentence(describe_unusable_data(facts))} {describe_state(facts)}"
-    # Hidden data is reported as a problem of its own, which the terminal need not show twice.
-    return Routine(line) if facts.machine.data_hidden else line
+    # Data that may still be usable is reported as a problem or as a loss.
+    return Routine(f"{subject}: {as_sentence(describe_unusable_data(facts))} {describe_state(facts)}")
 
 
 def _describe_unreached(voter: ClassifiedMember, outage: Outage) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from requorum.common.wording import Routine
 from requorum.etcd.api.member_names import member_name
 from requorum.etcd.api.responses import MemberList
 from requorum.hosts.diagnosis.endpoints import pending_client_work
@@ -135,7 +136,7 @@ def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
     # The record of a forced start is needed as long as a missing host can return with its old data.
     if is_complete:
         forced = [facts for facts in hosts.reached if facts.has_removable_force_marker]
-        pending += [f"{facts.name}: The record of its forced start has to be removed." for facts in forced]
+        pending += [Routine(f"{facts.name}: The record of its forced start has to be removed.") for facts in forced]
         pending += pending_probes(hosts.reached)
     return pending
 
@@ -144,7 +145,7 @@ def _pending_on_hosts(
     reached: Sequence[HostFacts], joiners: Collection[str], member_hosts: Collection[str], listed: MemberList
 ) -> list[str]:
     """Return one line for each thing that an earlier recovery, or the outage itself, has left to do."""
-    pending = [f"{name}: It has to rejoin the cluster." for name in sorted(joiners)]
+    pending = [Routine(f"{name}: It has to rejoin the cluster.") for name in sorted(joiners)]
     for member in listed.members:
         if member.is_learner:
             pending.append(f"Member {member_name(member)} is a learner and has to be promoted.")
@@ -152,13 +153,13 @@ def _pending_on_hosts(
         name = facts.name
         marker = facts.marker
         if facts.unit.fenced and (name in joiners or name in member_hosts):  # Any other host is meant to stay fenced.
-            pending.append(f"{name}: It is still fenced.")
+            pending.append(Routine(f"{name}: It is still fenced."))
         if facts.unit.forced:
             pending.append(f"{name}: --force-new-cluster is still enabled.")
         elif facts.forced and marker:  # Without a marker, someone else has forced it, which is reported below.
-            pending.append(f"{name}: etcd was started with --force-new-cluster and has to be restarted.")
+            pending.append(Routine(f"{name}: etcd was started with --force-new-cluster and has to be restarted."))
         for where in manual_force_flags(facts):
             pending.append(f"{name}: --force-new-cluster is enabled, but not by Requorum ({where}).")
         if marker:
-            pending.append(f"{name}: Recovery {marker.recovery}, started by {marker.operator}, is unfinished.")
+            pending.append(Routine(f"{name}: Recovery {marker.recovery}, started by {marker.operator}, is unfinished."))
     return pending

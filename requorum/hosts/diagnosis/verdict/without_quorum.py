@@ -160,7 +160,7 @@ def _diagnose_force(outage: Outage) -> HostDiagnosis:
     if problems:
         # A member that the operator now brings up or repairs must not meet an emptied voter.
         problems = [*restart.emptied_voter_not_stopped(outage), *problems]
-        return unproven((*proof, f"Refusing to force a new cluster. {_describe_risk(outage)}"), problems)
+        return unproven((*proof, Routine(f"Refusing to force a new cluster. {_describe_risk(outage)}")), problems)
     proof += (_describe_reason_to_force(outage),)
     choice = choose_survivor(
         hosts.inventory, hosts.candidates, restart.forceable_hosts(outage), is_behind=bool(hosts.excess)
@@ -191,7 +191,7 @@ def _describe_reason_to_force(outage: Outage) -> str:
     if intact >= outage.quorum:
         return Routine("The operator has selected a survivor, from which a new cluster is to be forced.")
     returning = f"only {intact}" if intact else "none"
-    return f"Quorum needs {plural(outage.quorum, 'member')}, and {returning} can come back."
+    return Routine(f"Quorum needs {plural(outage.quorum, 'member')}, and {returning} can come back.")
 
 
 def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:

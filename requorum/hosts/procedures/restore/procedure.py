@@ -16,7 +16,7 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.rescued import UNCERTAIN_KEYS
 from requorum.common.text import plural, size
 from requorum.common.times import age, date_and_clock, journal_time
-from requorum.common.wording import lines
+from requorum.common.wording import Routine, lines
 from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
 from requorum.hosts.diagnosis.lineage import own_id
@@ -257,8 +257,8 @@ class RestoreProcedure(Procedure):
         if snapshot is None:
             yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
             return
-        yield "Snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}."
-        yield description.TAKEN, _when(snapshot)
+        yield "Snapshot", Routine(f"  {snapshot.label}\n{describe_contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}.")
+        yield description.TAKEN, Routine(_when(snapshot))
         if not snapshot.has_checksum:
             yield "Warning", "The file has no checksum, so damage to a value in it cannot be detected."
         if snapshot.key_count == 0:
@@ -344,8 +344,11 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
     if has_restore_started(list(run.reached.values())):
         yield "Restore", f"{hosts}. The restored data is in place. etcd will be started where it is not running."
     else:
-        yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
-        yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
+        yield "Restore", Routine(f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted.")
+        yield (
+            "Identity",
+            Routine("The cluster will get a new token and new IDs. No old member can join it with its old data."),
+        )
     if bump := run.bump:
         yield description.REVISION, consequences.bump_notice(bump)
     yield from run.current_diagnosis.plan(PatroniPlan).notices

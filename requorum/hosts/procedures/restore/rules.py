@@ -19,7 +19,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.rescued import AUTH_UNKNOWN
-from requorum.common.wording import RERUN, as_sentence, command, lines, rerun_with
+from requorum.common.wording import RERUN, Routine, as_sentence, command, lines, rerun_with
 from requorum.etcd.api.responses import Member
 from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
@@ -84,8 +84,12 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> HostDiagnosis:
     # Certificates are issued after the pattern of this host's, so it should have some.
     coordinator = min(chosen, key=lambda f: bool(f.certificates.problems(f.conf, f.machine.time))).name
     proof = (
-        *(() if snapshot.replayed else (f"The snapshot {snapshot.label} is at revision {snapshot.revision}.",)),
-        *(f"{name}: {_describe_host(facts)}" for name, facts in hosts.survey.items()),
+        *(
+            ()
+            if snapshot.replayed
+            else (Routine(f"The snapshot {snapshot.label} is at revision {snapshot.revision}."),)
+        ),
+        *(Routine(f"{name}: {_describe_host(facts)}") for name, facts in hosts.survey.items()),
     )
     found = _weigh_losses(_roles(hosts, restore, names, coordinator, proof), hosts, hosts.reached, snapshot)
     rescued = snapshot.replayed.rescued if snapshot.replayed else None

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
-from requorum.common.wording import lines
+from requorum.common.wording import Routine, lines
 from requorum.hosts.diagnosis.ending import describe_ending, hints_of
 from requorum.hosts.diagnosis.preflight.requirements import check_user_access
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
@@ -114,7 +114,7 @@ class StartRepair(Repair):
     def consequences(self) -> Iterator[Item]:
         yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
         yield from about(self._hung, "Hung", "etcd does not respond and makes no progress. It will be killed.")
-        yield from about(self._stopped, "Start", self.describe())
+        yield from about(self._stopped, "Start", Routine(self.describe()))
         yield from self._describe_logged_causes()
         yield from describe_companions(self.run, self._stopped)
         if self.run.current_diagnosis.lacks_login:
@@ -134,7 +134,7 @@ class StartRepair(Repair):
             yield from about(names, "Last exit", text)
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        yield "", "An abort leaves corrected owners and started members as they are."
+        yield "", "An abort leaves started members and corrected owners as they are."
 
     @property
     def _stopped(self) -> list[str]:

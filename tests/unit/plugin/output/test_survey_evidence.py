@@ -9,7 +9,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.alike import merge_alike
 from requorum.plugin.output.layout import flatten
-from requorum.plugin.output.survey import describe_survey
+from requorum.plugin.screens.state import show_state
 from tests.unit.builders import healthy, inventory, name, survey
 
 
@@ -18,8 +18,8 @@ def test_members_that_are_replaced_for_one_reason_share_a_paragraph(tmp_path):
     run.survey = survey(healthy(0), healthy(1), healthy(2))
     proof = tuple(str(Assessment(name(n), Standing.APART, reason="It has other data.")) for n in (1, 2))
     run.diagnosis = replace(diagnose(run.inventory, run.survey), proof=proof)
-    shown = flatten("\n".join(text for text, _ in describe_survey(run, is_brief=True)))
-    assert f"{name(1)}, {name(2)}: The member has to be replaced." in shown
+    shown = flatten("\n".join(text for text, _ in show_state(run)))
+    assert "etcd-1, etcd-2: The member has to be replaced." in shown
     assert shown.count("It has other data.") == 1
 
 

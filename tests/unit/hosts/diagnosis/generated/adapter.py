@@ -11,6 +11,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from requorum.audit.journal.records import Ended
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.preflight.stopped import START, exit_key
@@ -22,8 +23,10 @@ from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.plugin.outcome import REFUSED, Tally
 from requorum.plugin.output.confirm import confirmation_text
-from requorum.plugin.output.last_block import describe_failures
+from requorum.plugin.screens.ending import Ending, show_ending
+from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.run.verdict import Verdict
 from tests.unit.hosts.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
 from tests.unit.hosts.diagnosis.generated.model import World
@@ -74,7 +77,7 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
         outlook = look_ahead(run, problems, decision.find_problems)
         patch.setattr(decision, "look_ahead", lambda *_: outlook)
         run.adopt(decision._add_outlook(run, found, ()))
-        output = "\n".join(describe_failures(run, ())) if problems else ""
+        output = _show_refusal(run) if problems else ""
         confirmation = confirmation_text(run) if found.acts and found.is_force_chosen else ""
     texts = (*found.proof, str(found.loss), *(text for one in problems for text in (one.summary, one.remedy)))
     return Outcome(
@@ -125,3 +128,8 @@ def _after_failed_starts(state: str, inventory: Inventory) -> dict[str, Marker]:
         return replace(marker, repairs=repairs)
 
     return {name: on_host(name) for name in found.to_start}
+
+
+def _show_refusal(run) -> str:
+    ended = with_next_step(Ended("refused", REFUSED, "", "", (), (), "", ""), run, Stop())
+    return "\n".join(text for text, _ in show_ending(Ending(run, ended, "", Stop(), Tally())))

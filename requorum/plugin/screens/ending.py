@@ -1,0 +1,148 @@
+"""The end of a screen: the result, its cause and the next step, which always comes last."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from requorum.audit.journal.records import Ended
+from requorum.common import invocation
+from requorum.common.wording import command
+from requorum.etcd.tls.certificates import NO_CERTIFICATES
+from requorum.plugin.cluster import cluster_of
+from requorum.plugin.outcome import DONE, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANGED, Tally
+from requorum.plugin.output import last_block
+from requorum.plugin.output.layout import flowed, labelled, unique
+from requorum.plugin.output.terminal import display_name
+from requorum.plugin.screens.names import HostNames
+from requorum.plugin.screens.next_step import Stop, describe_precautions, rank_problems
+from requorum.plugin.steps.failure import EFFECTS
+from requorum.run.base_run import BaseRun
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.verdict import Verdict
+
+
+@dataclass(frozen=True)
+class Ending:
+    """What is known of a run once it has ended."""
+
+    run: BaseRun
+    ended: Ended
+    answer: str
+    stop: Stop
+    total: Tally
+    final: Diagnosis | None = None
+    stated_loss: str = ""
+    """The headline of the loss in the reports."""
+    notes: Sequence[str] = ()
+    """The notes of a check or a plan, ready to print."""
+    evidence: Sequence[str] = ()
+    """The lines about the approved plan, the seal and the report."""
+
+    @property
+    def has_changed(self) -> bool:
+        return bool(self.total.changed or self.total.unknown)
+
+
+def show_ending(ending: Ending) -> list[tuple[str, str]]:
+    """Return the texts with their tones."""
+    run, ended = ending.run, ending.ended
+    result = last_block.outcome_line(ended, _describe_result(ending), cluster_of(run).procedures.leading.terms)
+    details = [*_describe_details(ending), *ending.evidence]
+    after = [*_describe_causes(ending), *_describe_next_step(ended)]
+    if ended.exit == DONE and ending.has_changed:
+        return [result, *_with_tones([*details, *after])]
+    return [*_with_tones(details), ("", ""), result, *_with_tones(after)]
+
+
+def _with_tones(texts: Sequence[str]) -> list[tuple[str, str]]:
+    return [(text, last_block.tone_of(text)) for text in texts]
+
+
+def _describe_result(ending: Ending) -> str:
+    run, ended = ending.run, ending.ended
+    if ended.exit == INTERRUPTED and run.changes and run.diagnosis is not None and not ending.stop.reason:
+        return f"{_describe_writes(ending)} The same command inspects the hosts and resumes."
+    if ended.exit == DONE and run.mode == "plan" and run.acts:
+        return UNCHANGED
+    answer = ending.answer.removesuffix(f"\n{FIX}")  # The next step says how.
+    has_list = ended.awaits or (ended.exit != DONE and not ending.stop.failures)  # Its lines stay apart.
+    return answer if has_list else flowed(answer)
+
+
+def _describe_writes(ending: Ending) -> str:
+    """Return the state in which an interrupted run has left the cluster. No host was asked again."""
+    if ending.ended.writable_at:
+        return (
+            f"The cluster has accepted writes since {ending.ended.writable_at[11:19]} UTC, but the run is unfinished."
+        )
+    if not ending.has_changed:
+        return UNCHANGED
+    if ending.run.current_diagnosis.down or ending.run.current_diagnosis.verdict is Verdict.RESTORE:
+        return "The run is unfinished, and has not yet seen the cluster accept writes."
+    return "The run is unfinished. The cluster had quorum when it began."
+
+
+def _describe_details(ending: Ending) -> list[str]:
+    run, ended = ending.run, ending.ended
+    names = HostNames(run.inventory.all_names)
+    lines = []
+    if ended.exit in (DONE, NONE_CHOSEN):
+        lines += ending.notes
+        # A run that changes hosts names those that it has left out in its answer.
+        skipped = [(step, reason) for step, reason in ending.total.skipped if reason != NO_CERTIFICATES]
+        lines += [] if ended.awaits else last_block.skipped_steps(skipped)
+    if run.checks_readiness:
+        lines += last_block.counts(run, ending.total)
+    if run.diagnosis is None:
+        return lines
+    if ended.result == "recovered":
+        for procedure in cluster_of(run).procedures.active:
+            lines += [labelled(label, names.shorten(text)) for label, text in procedure.results()]
+        if (bump := run.bump) and bump.amount:
+            lines.append(labelled("revision", bump.result))
+        if ending.stated_loss:
+            lines.append(labelled("data loss", f"{ending.stated_loss}."))
+    elif run.mode != "checks" and not run.acts and run.diagnosis.verdict is Verdict.LOST and run.diagnosis.loss:
+        lines.append(labelled("data loss", flowed(names.shorten(run.diagnosis.loss))))  # No plan has shown it.
+    if ending.has_changed and ended.exit != INTERRUPTED:
+        if members := last_block.describe_members(ended, ending.final):
+            lines.append(labelled("members", members))
+        lines += last_block.describe_writable(ended, ending.final)
+    if run.changes or run.acts:
+        lines += [labelled("to do", flowed(names.shorten_subject(task))) for task in ended.by_hand]
+    return lines
+
+
+def _describe_causes(ending: Ending) -> list[str]:
+    run, ended, failures = ending.run, ending.ended, ending.stop.failures
+    if ended.exit == DONE:
+        return []
+    lines = []
+    if ending.has_changed:
+        names = HostNames(run.inventory.all_names)
+        for title in unique(f"Step {step.number}: {step.title}" for step in ending.total.failed):
+            hosts = [step.host for step in ending.total.failed if f"Step {step.number}: {step.title}" == title]
+            lines.append(labelled("failed", f"{title}, on {names.shorten(', '.join(map(display_name, hosts)))}"))
+    if ending.total.unknown_changes:
+        titles = map(command, ending.total.unknown_changes)
+        lines.append(labelled("unknown", "It is unknown whether this was applied:", *titles))
+    if ended.causes:
+        lines.append(labelled("cause", *ended.causes))
+    if ending.has_changed and failures:
+        lines.append(labelled("changed", *unique(EFFECTS[failure.effect] for failure in failures)))
+    if ended.also:
+        lines.append(labelled("also", ended.also))
+    if precautions := describe_precautions(run, rank_problems(run, ending.stop)):
+        lines.append(labelled("caution", *precautions))
+    return lines
+
+
+def _describe_next_step(ended: Ended) -> list[str]:
+    if ended.next_command and ended.next_step.endswith(":"):
+        return [labelled("next", ended.next_step, command(ended.next_command))]
+    lines = [labelled("next", ended.next_step)] if ended.next_step else []
+    if ended.next_command:
+        is_repeated = ended.next_command == invocation.repeated(invocation.typed())
+        lines.append(labelled("rerun" if is_repeated else "then run", command(ended.next_command)))
+    return lines

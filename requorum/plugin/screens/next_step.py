@@ -1,0 +1,174 @@
+"""Work out the cause and the one next step with which a run ends. The terminal and the report both show them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from requorum.audit.journal.records import Ended
+from requorum.common import invocation
+from requorum.common.problems import Problem
+from requorum.common.wording import lines
+from requorum.plugin.cluster import cluster_of
+from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, REFUSED
+from requorum.plugin.output.alike import merge_advice, merge_problems
+from requorum.plugin.output.last_block import blocking_problems
+from requorum.plugin.output.layout import flowed, unique
+from requorum.plugin.screens.names import HostNames
+from requorum.plugin.screens.state import describe_state
+from requorum.plugin.steps.failure import Failure
+from requorum.run.base_run import BaseRun
+from requorum.run.causes import Causes, find_causes, find_causes_of_check
+from requorum.run.verdict import Verdict
+
+
+@dataclass(frozen=True)
+class NextStep:
+    text: str = ""
+    """What to do before the command, or in place of it."""
+    command: str = ""
+
+
+@dataclass(frozen=True)
+class Stop:
+    """Why a run has not succeeded."""
+
+    failures: Sequence[Failure] = ()
+    reason: str = ""
+    """Why no step was started, if that is so."""
+    advice: str = ""
+    """What to do about that reason."""
+
+
+def with_next_step(ended: Ended, run: BaseRun, stop: Stop) -> Ended:
+    """Return the last record with the state, the cause and the next step."""
+    if run.diagnosis is not None:
+        ended = replace(ended, state=describe_state(run))
+    if ended.exit == DONE:
+        step = _follow_success(run, ended)
+        return replace(ended, next_step=step.text, next_command=step.command)
+    if ended.exit not in (FAILED, INTERRUPTED, REFUSED):
+        return ended
+    causes = rank_problems(run, stop)
+    step = _follow_failure(run, ended, stop, causes)
+    return replace(
+        ended,
+        causes=unique([stop.reason, *_describe(run, causes.first), *_describe_unexplained(run, stop)]),
+        also=_name_others(run, causes.others),
+        next_step=step.text,
+        next_command=step.command,
+    )
+
+
+def rank_problems(run: BaseRun, stop: Stop) -> Causes:
+    observed = [problem for failure in stop.failures for problem in failure.problems]
+    if run.mode == "checks" and run.diagnosis is not None:
+        return find_causes_of_check(run.diagnosis, observed)
+    return find_causes(blocking_problems(run), observed)
+
+
+def describe_precautions(run: BaseRun, causes: Causes) -> list[str]:
+    """Return what to avoid meanwhile. A command is reduced to its flags, so that it is not taken for the next step."""
+    names = HostNames(run.inventory.all_names)
+    remedies = merge_problems(replace(problem, summary=problem.remedy) for problem in causes.precautions)
+    return [f"[{remedy.code}] {flowed(names.shorten_subject(_as_flags(remedy.headline)))}" for remedy in remedies]
+
+
+def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
+    terms = cluster_of(run).procedures.leading.terms
+    if run.mode in ("plan", "preconditions"):
+        if run.acts:
+            return NextStep("To carry this out, run:", invocation.command("recovery"))
+        return NextStep(lines(*ended.by_hand))  # Requorum does not change k3s, and lists the commands instead.
+    if run.mode == "checks" or (terms.is_rollback and not run.acts):
+        return NextStep()
+    if terms.is_rollback:
+        return NextStep("To see the state of the cluster, run:", invocation.plain("plan"))
+    if ended.awaits:
+        return NextStep("Once the missing hosts are ready, and if they are to stay, run:", invocation.plain("recovery"))
+    if ended.result == "recovered":
+        return NextStep("To check the cluster, run:", invocation.plain("checks"))
+    return NextStep()
+
+
+def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, causes: Causes) -> NextStep:
+    preview = NextStep("To see what a recovery would do, run:", invocation.command("plan"))
+    is_check = run.mode == "checks" and run.diagnosis is not None and not stop.reason and ended.exit == FAILED
+    if is_check and run.acts:
+        return preview
+    advice = _list_advice(run, stop, causes)
+    if is_check and not advice:
+        return preview
+    text = lines(*advice)
+    *before, last = text.split("\n")
+    is_continued = bool(before) and before[-1].endswith(("&&", "\\"))
+    if last.startswith(" ") and last.strip().startswith(invocation.subcommand("")) and not is_continued:
+        return NextStep(lines(*before), last.strip())
+    # After advice with a command or an option of Requorum, repeating the same command would mislead.
+    if any(invocation.subcommand("") in part or "`--" in part for part in advice or [ended.answer]):
+        return NextStep(text)
+    if is_check and run.current_diagnosis.verdict is not Verdict.HEALTHY:
+        return NextStep(text, preview.command)
+    return NextStep(text, invocation.repeated(invocation.typed()))
+
+
+def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
+    """Return the remedies of the first cause, followed by the advice that belongs to no problem."""
+    refusal = cluster_of(run).procedures.leading.refusal
+    problems = [*blocking_problems(run), *(problem for failure in stop.failures for problem in failure.problems)]
+    remedies = tuple(problem.remedy for problem in problems if problem.remedy)  # A text may put the host before one.
+    texts = [("", stop.advice), *((problem.host, problem.remedy) for problem in causes.first)]
+    for failure in stop.failures:
+        # The advice of a check is only to make a plan.
+        is_shown = not failure.problems or any(problem in causes.first for problem in failure.problems)
+        if is_shown and run.mode != "checks":
+            texts += [(failure.host, text) for text in failure.next_steps if not text.endswith(remedies)]
+    if refusal:
+        texts += [("", text) for text in refusal.advice if not text.endswith(remedies)]
+    advice = list(merge_advice([(host, text) for host, text in texts if text], causes.first))
+    if any(problem.decisions for problem in causes.first):
+        advice[:-1] = map(_as_flags, advice[:-1])  # The last advice has the command that continues.
+    names = HostNames(run.inventory.all_names)
+    return [flowed(names.shorten_subject(text)) for text in advice]
+
+
+def _as_flags(advice: str) -> str:
+    """Return advice with only the flags of a recovery command that it has on a line of its own."""
+    command = re.escape(invocation.command("recovery"))
+    return re.sub(rf":\n +{command} (.+)", r": run `recover` with `\1`.", advice)
+
+
+def _describe(run: BaseRun, problems: Iterable[Problem]) -> list[str]:
+    """Return each problem once for all the hosts that have it."""
+    names = HostNames(run.inventory.all_names)
+    texts = []
+    for problem in merge_problems(problems):
+        summary = lines(*map(names.shorten_subject, problem.summary.split("\n")))
+        texts.append(
+            f"[{problem.code}] {replace(problem, host=names.shorten(problem.host), summary=flowed(summary)).headline}"
+        )
+    return texts
+
+
+def _describe_unexplained(run: BaseRun, stop: Stop) -> list[str]:
+    """Return what the failed steps have found apart from problems."""
+    if run.mode == "checks" and run.diagnosis is not None and run.diagnosis.verdict is not Verdict.HEALTHY:
+        return []  # Reads fail and alarms are listed because of what the verdict says.
+    unexplained = []
+    for failure in stop.failures:
+        if details := unique(failure.details):
+            summary = lines(f"Expected: {failure.expected}.", f"Found: {lines(*details)}")
+            unexplained.append(Problem("", failure.host, summary))
+    return [text.removeprefix("[] ") for text in _describe(run, unexplained)]
+
+
+def _name_others(run: BaseRun, others: Sequence[Problem]) -> str:
+    names = HostNames(run.inventory.all_names)
+    hosts_by_code: dict[str, list[str]] = {}
+    for problem in others:
+        hosts_by_code.setdefault(problem.code, []).append(names.shorten(problem.host))
+    named = []
+    for code, hosts in hosts_by_code.items():
+        named.append(f"[{code}] on {', '.join(unique(hosts))}" if unique(hosts) else f"[{code}]")
+    return f"{'; '.join(named)}. The report has the details." if named else ""

@@ -1,0 +1,77 @@
+"""The top of a screen: the verdict, the members, and any evidence that neither the plan nor the cause will show."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from textwrap import indent
+
+from requorum.common.problems import Problem
+from requorum.common.wording import Routine
+from requorum.plugin.cluster import cluster_of
+from requorum.plugin.output.alike import merge_alike
+from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled, table
+from requorum.plugin.output.survey import explain_verdict, list_evidence
+from requorum.plugin.screens.names import HostNames
+from requorum.run.base_run import BaseRun
+from requorum.run.verdict import Verdict
+
+_MEANINGS = {
+    Verdict.UNPROVEN: "The cluster is not yet known to be safe to recover.",
+    Verdict.UNFINISHED: "The cluster has recovery steps pending. No new cluster has to be forced.",
+    Verdict.RESTORE: "The cluster is to start again from the snapshot.",
+}
+
+
+def describe_state(run: BaseRun) -> str:
+    """Return the state of the cluster in a sentence or two, which name the cluster."""
+    diagnosis = run.current_diagnosis
+    meaning = explain_verdict(run, _MEANINGS.get(diagnosis.verdict, ""))
+    if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing and not diagnosis.meaning:
+        hosts = len(diagnosis.members) + len(diagnosis.missing)
+        meaning = f"The cluster has quorum, but its members are only {len(diagnosis.members)} of its {hosts} hosts."
+    cluster = f"Cluster {run.inventory.cluster}"
+    if meaning.startswith("The cluster "):
+        return cluster + meaning.removeprefix("The cluster")
+    return f"{cluster}: {meaning}"
+
+
+def show_state(run: BaseRun, shown_later: Sequence[Problem] = ()) -> list[tuple[str, str]]:
+    """Return the texts with their tones. The evidence leaves out the problems in `shown_later`."""
+    names, cluster = HostNames(run.inventory.all_names), cluster_of(run)
+    texts = []
+    if run.recovery != run.name and run.acts and run.mode in ("recovery", "plan"):
+        progress = cluster.procedures.leading.describe_progress()
+        unfinished = f"Recovery {run.recovery} is unfinished. {progress} The plan has what is left."
+        texts.append((labelled("resuming", unfinished), "bold"))
+    verdict = run.current_diagnosis.reported_verdict.value
+    texts.append((labelled("verdict", f"{verdict}. {describe_state(run)}"), "bold"))
+    rows = [(names.shorten(host), *cells) for host, *cells in cluster.list_members()]
+    texts.append((indent(table(rows), " " * LABEL_WIDTH), ""))
+    for procedure in cluster.procedures.all:
+        texts += [(labelled(label, flowed(text)), "") for label, text in procedure.inputs()]
+    if evidence := _list_notable(run, shown_later):
+        texts.append((labelled("evidence", flowed("\n".join(map(names.shorten_subject, evidence)))), ""))
+    return texts
+
+
+def _list_notable(run: BaseRun, causes: Sequence[Problem]) -> list[str]:
+    """Return the evidence that is not routine, with one line for the hosts that have the same."""
+    pairs = []
+    for line in list_evidence(run, causes):
+        if isinstance(line, Routine):
+            continue
+        subject, _, text = line.partition(": ")
+        if subject.split(" on ")[-1] in run.inventory.all_names:
+            pairs.append((subject, _without_causes(subject, text, causes)))
+        else:
+            pairs.append(("", line))
+    return [f"{subject}: {text}" if subject else text for subject, text in merge_alike(pairs)]
+
+
+def _without_causes(subject: str, text: str, causes: Sequence[Problem]) -> str:
+    """Return the evidence about a host without the sentences that a cause on that host repeats, unless none is left."""
+    host = subject.split(" on ")[-1]
+    said = flatten(" ".join(problem.summary for problem in causes if problem.host == host))
+    sentences = re.split(r"(?<=\.) (?=[A-Z]|etcd)", text)
+    return " ".join(sentence for sentence in sentences if flatten(sentence) not in said) or text

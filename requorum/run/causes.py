@@ -1,0 +1,100 @@
+"""Tell the cause of a failure or a refusal from the problems that follow from it.
+
+Invariant: a problem that asks for a decision is always part of the cause, because the printed command makes that
+decision. Only codes, hosts and the verdict are compared, never the wording.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from requorum.common.problems import Problem
+from requorum.run.diagnosis import Diagnosis
+from requorum.run.verdict import Verdict
+
+RESTATES_VERDICT = frozenset({"verdict-unexpected", "etcd-managed-elsewhere"})
+"""A check reports these beside whatever has caused the verdict."""
+
+SYMPTOMS = frozenset({"not-started-at-boot", "recovery-leftover"})
+"""On a host whose member does not serve, these end with the recovery."""
+
+NOT_SERVING = "member-not-serving"
+"""Without quorum, every member has this problem. It is the cause only if no other is known."""
+
+EXPLAINED_BY_REFUSAL = frozenset({"check-host-unreachable"})
+"""These add nothing if the diagnosis has a problem of its own for the host."""
+
+PRECAUTIONS = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped"})
+"""These say what to avoid while another problem is being resolved."""
+
+OFFERS = frozenset({"certificate-reissue-possible"})
+"""These offer another remedy for the problems of their host."""
+
+
+@dataclass(frozen=True)
+class Repairable:
+    """The plan of a check: the faults that a recovery would repair."""
+
+    faults: tuple[Problem, ...] = ()
+
+
+@dataclass(frozen=True)
+class Causes:
+    """The problems of a run, by what the operator has to do about them. Any other problem is a consequence."""
+
+    first: tuple[Problem, ...] = ()
+    """What to act on now. It is empty if the verdict says all that is known."""
+    precautions: tuple[Problem, ...] = ()
+    others: tuple[Problem, ...] = ()
+    """Independent causes, which can wait for the next run."""
+
+
+def find_causes(blocking: Sequence[Problem], observed: Sequence[Problem]) -> Causes:
+    """Return the causes of a run that was refused or has failed.
+
+    Args:
+        blocking: why the diagnosis refuses, in the order in which to follow the remedies.
+        observed: the problems of the failed steps, in the order of the steps.
+    """
+    problems = list(dict.fromkeys((*blocking, *observed)))
+    precautions = [problem for problem in problems if problem.code in PRECAUTIONS and not problem.decisions]
+    if len(precautions) == len(problems):
+        precautions = []
+    problems = [problem for problem in problems if problem not in precautions]
+    first = _choose_first(problems)
+    others = [problem for problem in problems if problem not in first]
+    return Causes(tuple(first), tuple(precautions), tuple(others))
+
+
+def find_causes_of_check(diagnosis: Diagnosis, observed: Sequence[Problem]) -> Causes:
+    """Return the causes of a failed check. `observed` are the problems of its steps, in their order."""
+    blocking = [problem for problem in diagnosis.problems if not _is_consequence(problem, diagnosis)]
+    independent = [problem for problem in observed if not _is_consequence(problem, diagnosis)]
+    has_quorum = bool(diagnosis.members) and not diagnosis.down
+    if not has_quorum and any(problem.code != NOT_SERVING for problem in blocking or independent):
+        blocking = [problem for problem in blocking if problem.code != NOT_SERVING]
+        independent = [problem for problem in independent if problem.code != NOT_SERVING]
+    if not diagnosis.acts or not diagnosis.has_plan(Repairable):
+        return find_causes(blocking, independent)
+    # The recovery comes before anything else, even if no problem describes what it repairs.
+    repaired = diagnosis.plan(Repairable).faults
+    return Causes(repaired, others=tuple(problem for problem in dict.fromkeys(independent) if problem not in repaired))
+
+
+def _is_consequence(problem: Problem, diagnosis: Diagnosis) -> bool:
+    if problem.code in RESTATES_VERDICT:
+        return True
+    if problem.code in EXPLAINED_BY_REFUSAL:
+        return any(other.host == problem.host for other in diagnosis.problems)
+    if problem.code in SYMPTOMS and diagnosis.verdict is not Verdict.HEALTHY:
+        is_serving = problem.host in diagnosis.members and not diagnosis.down
+        return diagnosis.verdict is Verdict.UNFINISHED or not is_serving
+    return False
+
+
+def _choose_first(problems: Sequence[Problem]) -> list[Problem]:
+    """Return the first problem on all its hosts, every decision, and what is offered for the hosts of those."""
+    first = [problem for problem in problems if problem.code == problems[0].code or problem.decisions]
+    hosts = {problem.host for problem in first}
+    return [problem for problem in problems if problem in first or (problem.code in OFFERS and problem.host in hosts)]

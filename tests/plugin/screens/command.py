@@ -1,0 +1,56 @@
+"""Run the `requorum` command on a fake cluster, in a process of its own."""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.integrity.sign import KEY_VARIABLE, OFF
+from requorum.audit.journal.file import Journal
+from requorum.cli import main
+from tests.plugin.screens.situations import CASES
+from tests.unit.safeguards.deployments import FAKES
+
+COLUMNS = 100
+OUTPUT = "output.txt"
+
+
+def run_command(name: str, words: list[str], directory: Path) -> str:
+    """Return the output of a command in one of the cases. Its files stay in `directory`."""
+    context = multiprocessing.get_context("forkserver")  # Most of a run's time would be spent on imports.
+    context.set_forkserver_preload([__name__, "requorum.audit.report.render", "requorum.hosts.cluster"])
+    process = context.Process(target=_run, args=(name, words, directory))
+    process.start()
+    process.join(120)
+    process.kill()
+    return (directory / OUTPUT).read_text(encoding="utf-8")
+
+
+def _run(name: str, words: list[str], directory: Path) -> None:
+    os.chdir(directory)
+    os.environ.update({"HOME": str(directory), "XDG_CACHE_HOME": str(directory), KEY_VARIABLE: OFF, "NO_COLOR": "1"})
+    output = os.open(OUTPUT, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    os.dup2(output, 1)
+    os.dup2(output, 2)
+
+    def stop_at_question(question: str, config: pytest.Config) -> None:
+        """End the output where the operator would have to answer, because the fakes cannot be changed."""
+        os.write(output, f"{question.rstrip()}\n".encode())
+        os._exit(0)
+
+    case, patches = CASES[name], pytest.MonkeyPatch()
+    add_record = Journal.add
+    fake = FAKES[case.deployment](case.situation, directory, patches)
+    patches.setattr(Journal, "add", add_record)
+    patches.setattr("requorum.plugin.output.screen.MAX_WIDTH", COLUMNS)
+    patches.setattr("requorum.plugin.output.survey.BRIEF_REPORT_SECONDS", 3600)
+    patches.setattr("requorum.plugin.output.confirm._prompt", stop_at_question)
+    patches.setattr("requorum.hosts.plugin.plan_basis._final_snapshots", lambda run, host: [])
+    fake.write_inventory(directory).rename("prod.yaml")
+    if case.situation.restore:
+        Path("snapshot.db").write_bytes(case.situation.restore.snapshot())
+    sys.exit(main([words[0], "-i", "prod.yaml", *words[1:]]))

@@ -1,0 +1,60 @@
+"""The ordinary situations whose screens are kept in expected/. They follow users' public reports."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from tests.unit.safeguards.hazards import (
+    BAD_DATABASE,
+    BAD_WAL,
+    BEHIND,
+    EMPTIED,
+    HEALTHY,
+    LOST_QUORUM,
+    OTHER_HISTORY,
+    UNREACHABLE,
+    failing,
+    leaderless,
+    serving,
+    stopped,
+)
+from tests.unit.safeguards.situation import Situation
+
+
+@dataclass(frozen=True)
+class Case:
+    situation: Situation
+    commands: tuple[str, ...] = ("check", "recover")
+    """What the operator runs, without `requorum` and the inventory."""
+    deployment: str = "service"
+
+
+TWO_DEAD = Situation((leaderless(), UNREACHABLE, UNREACHABLE))
+ONE_EMPTIED = Situation((serving(), serving(), EMPTIED))
+ALL_STOPPED = Situation((stopped(), stopped(), stopped()))
+
+CASES = {
+    "healthy": Case(Situation(HEALTHY), ("check", "plan")),
+    # The fakes cannot simulate changes, so this plan runs only the first step.
+    "two-emptied": Case(Situation(LOST_QUORUM), ("check", "plan -- -k test_verdict", "recover")),
+    "two-dead": Case(TWO_DEAD, ("check", "plan", "recover --lost etcd-1 --lost etcd-2")),
+    "one-emptied": Case(ONE_EMPTIED),
+    "one-dead": Case(Situation((serving(), serving(), UNREACHABLE)), ("plan",)),
+    "one-stopped": Case(Situation((serving(), serving(), stopped()))),
+    "all-stopped": Case(ALL_STOPPED),
+    "one-damaged": Case(Situation((serving(), serving(), failing(BAD_DATABASE)))),
+    "all-emptied": Case(Situation((stopped(None),) * 3)),
+    "snapshot-only": Case(Situation((stopped(None),) * 3, restore=BEHIND), ("recover --restore snapshot.db",)),
+    "damaged-member-ahead": Case(Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED)), ("plan",)),
+    "data-dir-moved": Case(Situation((leaderless(BEHIND), failing(None, renamed=serving().data), EMPTIED)), ("plan",)),
+    "empty-majority": Case(Situation((stopped(), serving(OTHER_HISTORY), serving(OTHER_HISTORY))), ("plan",)),
+    "quota-full": Case(Situation(HEALTHY, alarm="NOSPACE"), ("check", "recover")),
+    "slow-disks": Case(Situation((serving(sync_seconds=2),) * 3), ("check",)),
+    "resumed": Case(Situation(LOST_QUORUM, is_unfinished=True), ("recover",)),
+    "kubeadm-two-emptied": Case(Situation(LOST_QUORUM), ("recover",), "kubeadm"),
+    "compose-two-emptied": Case(Situation(LOST_QUORUM), ("recover",), "compose"),
+    "statefulset-two-emptied": Case(Situation(LOST_QUORUM), ("check", "recover"), "statefulset"),
+    "statefulset-one-emptied": Case(ONE_EMPTIED, ("check", "recover"), "statefulset"),
+    "k3s-two-emptied": Case(Situation(LOST_QUORUM), ("check", "plan"), "k3s"),
+    "k3s-two-dead": Case(TWO_DEAD, ("plan",), "k3s"),
+}

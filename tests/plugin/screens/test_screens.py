@@ -1,0 +1,55 @@
+"""What the `requorum` command shows in ordinary situations, at 100 columns.
+
+After a change of wording, write the files again and read their diff:
+
+    REQUORUM_WRITE_SCREENS=1 pytest tests/plugin/screens
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.plugin.screens.command import COLUMNS, run_command
+from tests.plugin.screens.situations import CASES
+
+EXPECTED = Path(__file__).with_name("expected")
+ROWS = 24
+VOLATILE = {
+    r"\d{8}T\d{6}Z(-\d+)?": "20270104T104028Z",
+    r"\d+ s ago": "0 s ago",
+    r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d": "2027-01-04 10:40:03",
+}
+
+
+def show(name: str, command: str, directory: Path) -> str:
+    directory.mkdir()
+    screen = run_command(name, command.split(), directory).replace(f"{directory}/", "")
+    for pattern, constant in VOLATILE.items():
+        screen = re.sub(pattern, constant, screen)
+    return screen
+
+
+def assert_fits(screen: str, *, has_commands: bool) -> None:
+    lines = screen.splitlines()
+    assert max(map(len, lines)) <= COLUMNS, screen
+    assert has_commands or len(lines) <= ROWS, screen
+    assert re.search(r"  requorum \w+ -i prod.yaml|^Type the cluster's name|^PASSED|nothing to do", lines[-1]), screen
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_screen(name: str, tmp_path: Path) -> None:
+    session = ""
+    for index, command in enumerate(CASES[name].commands):
+        verb, _, options = command.partition(" ")
+        session += f"$ requorum {verb} -i prod.yaml {options}".rstrip() + "\n"
+        screen = show(name, command, tmp_path / str(index))
+        assert_fits(screen, has_commands=name == "k3s-two-emptied" and verb == "plan")
+        session += f"{screen}\n"
+    file = EXPECTED / f"{name}.txt"
+    if os.environ.get("REQUORUM_WRITE_SCREENS"):
+        file.write_text(session, encoding="utf-8")
+    assert session == file.read_text(encoding="utf-8")
