@@ -86,7 +86,7 @@ def _describe_writes(ending: Ending) -> str:
 def _describe_details(ending: Ending) -> list[str]:
     run, ended = ending.run, ending.ended
     names = HostNames(run.inventory.all_names)
-    lines = []
+    lines: list[str] = []
     if ended.exit in (DONE, NONE_CHOSEN):
         lines += ending.notes
         # A run that changes hosts names those that it has left out in its answer.

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import multiprocessing
 import os
+import shutil
 import sys
 from pathlib import Path
+from shutil import which
 
 import pytest
 
@@ -33,6 +35,7 @@ def run_command(name: str, words: list[str], directory: Path) -> str:
 def _run(name: str, words: list[str], directory: Path) -> None:
     os.chdir(directory)
     os.environ.update({"HOME": str(directory), "XDG_CACHE_HOME": str(directory), KEY_VARIABLE: OFF, "NO_COLOR": "1"})
+    os.environ["REQUORUM_ALLURE"] = "off"
     output = os.open(OUTPUT, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     os.dup2(output, 1)
     os.dup2(output, 2)
@@ -46,6 +49,7 @@ def _run(name: str, words: list[str], directory: Path) -> None:
     add_record = Journal.add
     fake = FAKES[case.deployment](case.situation, directory, patches)
     patches.setattr(Journal, "add", add_record)
+    patches.setattr(shutil, "which", lambda name, **options: None if "etcd" in name else which(name, **options))
     patches.setattr("requorum.plugin.output.screen.MAX_WIDTH", COLUMNS)
     patches.setattr("requorum.plugin.output.survey.BRIEF_REPORT_SECONDS", 3600)
     patches.setattr("requorum.plugin.output.confirm._prompt", stop_at_question)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -25,9 +26,10 @@ VOLATILE = {
 }
 
 
-def show(name: str, command: str, directory: Path) -> str:
-    directory.mkdir()
-    screen = run_command(name, command.split(), directory).replace(f"{directory}/", "")
+def show(name: str, command: str) -> str:
+    # The lines break in the same places only if the paths in them always have the same length.
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        screen = run_command(name, command.split(), Path(directory)).replace(directory, "/home/ada/outage")
     for pattern, constant in VOLATILE.items():
         screen = re.sub(pattern, constant, screen)
     return screen
@@ -41,12 +43,12 @@ def assert_fits(screen: str, *, has_commands: bool) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_screen(name: str, tmp_path: Path) -> None:
+def test_screen(name: str) -> None:
     session = ""
-    for index, command in enumerate(CASES[name].commands):
+    for command in CASES[name].commands:
         verb, _, options = command.partition(" ")
         session += f"$ requorum {verb} -i prod.yaml {options}".rstrip() + "\n"
-        screen = show(name, command, tmp_path / str(index))
+        screen = show(name, command)
         assert_fits(screen, has_commands=name == "k3s-two-emptied" and verb == "plan")
         session += f"{screen}\n"
     file = EXPECTED / f"{name}.txt"

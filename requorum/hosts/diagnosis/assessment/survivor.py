@@ -488,7 +488,7 @@ def _describe_shortfall(chosen: Candidate, newest: Candidate) -> str:
 
 def describe_uncommitted(survivor: Candidate) -> tuple[str, ...]:
     """Return what happens to the survivor's WAL entries above its commit index; empty if there are none."""
-    notes = []
+    notes: list[str] = []
     if survivor.committed > survivor.commit:
         notes.append(
             Routine(

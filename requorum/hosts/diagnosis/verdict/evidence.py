@@ -117,10 +117,8 @@ def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
     proof = []
     for facts in hosts.stale:
         cause = "The cluster was restored without it" if facts.name in superseded else "Its member was removed"
-        proof.append(
-            f"{facts.name}: {cause}, according to {hosts.removed_by[facts.name]}. "
-            f"{_describe_stale_data(facts)} It must be fenced before anything else."
-        )
+        line = f"{facts.name}: {cause}, according to {hosts.removed_by[facts.name]}. {_describe_stale_data(facts)}"
+        proof.append(line if facts.fenced else f"{line} It must be fenced before anything else.")
     return tuple(proof)
 
 

@@ -145,7 +145,7 @@ def _pending_on_hosts(
     reached: Sequence[HostFacts], joiners: Collection[str], member_hosts: Collection[str], listed: MemberList
 ) -> list[str]:
     """Return one line for each thing that an earlier recovery, or the outage itself, has left to do."""
-    pending = [Routine(f"{name}: It has to rejoin the cluster.") for name in sorted(joiners)]
+    pending: list[str] = [Routine(f"{name}: It has to rejoin the cluster.") for name in sorted(joiners)]
     for member in listed.members:
         if member.is_learner:
             pending.append(f"Member {member_name(member)} is a learner and has to be promoted.")
