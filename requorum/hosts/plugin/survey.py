@@ -64,6 +64,8 @@ def list_members(run: Run) -> list[tuple[str, str, str]]:
 
 
 def _describe_data(run: Run, facts: HostFacts | None, state: str) -> str:
+    if facts is not None and state == "no WAL" and not facts.db_only_revision:
+        return "gone"  # etcd creates an empty database when it starts without data.
     if facts is None or state not in ("present", "stale", "restored", "other cluster"):
         return _DATA_WORDS.get(state, state)
     diagnosis = run.current_diagnosis

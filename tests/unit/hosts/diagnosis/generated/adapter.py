@@ -23,7 +23,7 @@ from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
-from requorum.plugin.outcome import REFUSED, Tally
+from requorum.plugin.outcome import REFUSED, UNCHANGED, Tally
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.screens.ending import Ending, show_ending
 from requorum.plugin.screens.next_step import Stop, with_next_step
@@ -132,4 +132,4 @@ def _after_failed_starts(state: str, inventory: Inventory) -> dict[str, Marker]:
 
 def _show_refusal(run) -> str:
     ended = with_next_step(Ended("refused", REFUSED, "", "", (), (), "", ""), run, Stop())
-    return "\n".join(text for text, _ in show_ending(Ending(run, ended, "", Stop(), Tally())))
+    return "\n".join(text for text, _ in show_ending(Ending(run, ended, UNCHANGED, Stop(), Tally())))
