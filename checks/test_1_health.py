@@ -38,7 +38,7 @@ def test_reached(host: Host, cluster: Cluster) -> None:
     facts = cluster.run.all_hosts[host.name]
     lost = host.is_etcd_host and cluster.declared_lost(host.name)
     with precondition("Requorum can log in to the host"):
-        require(reachability(facts, lost=lost))
+        require(reachability(facts, lost=lost, reached=cluster.reached))
     note_each(check_not_declared_lost(facts, cluster.diagnosis.members, lost=lost))
 
 

@@ -74,6 +74,8 @@ class Problem:
     """The flags with which the run can continue. A refusal adds those of all its problems to one command."""
     evidence: Evidence | None = None
     """What justifies discarding a member or its data. Without it, such `decisions` are withheld, together with their remedy."""
+    is_foreseen: bool = False
+    """It arises only once the decisions that other problems ask for are made."""
 
     def __post_init__(self) -> None:
         if not may_advise(self.decisions, self.evidence):

@@ -13,6 +13,11 @@ from requorum.common.problems import Problem
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.verdict import Verdict
 
+URGENT = frozenset({
+    "alarm-corrupt", "alarm-nospace", "data-dir-deleted", "launcher-deletes-data", "other-cluster-bootstrapped", "split-history",
+})  # fmt: skip
+"""These block every write, or can lose data at etcd's next start. They are never left for later."""
+
 RESTATES_VERDICT = frozenset({"verdict-unexpected", "etcd-managed-elsewhere"})
 """A check reports these beside whatever has caused the verdict."""
 
@@ -59,12 +64,12 @@ def find_causes(blocking: Sequence[Problem], observed: Sequence[Problem]) -> Cau
     """
     problems = list(dict.fromkeys((*blocking, *observed)))
     precautions = [problem for problem in problems if problem.code in PRECAUTIONS and not problem.decisions]
-    if len(precautions) == len(problems):
-        precautions = []
+    if all(problem in precautions for problem in blocking):
+        precautions = []  # Nothing else is in the way, so they are the cause.
     problems = [problem for problem in problems if problem not in precautions]
-    first = _choose_first(problems)
+    first = _choose_first(problems, blocking)
     others = [problem for problem in problems if problem not in first]
-    return Causes(tuple(first), tuple(precautions), tuple(others))
+    return Causes(tuple(first), tuple(problem for problem in precautions if not problem.is_foreseen), tuple(others))
 
 
 def find_causes_of_check(diagnosis: Diagnosis, observed: Sequence[Problem]) -> Causes:
@@ -77,9 +82,12 @@ def find_causes_of_check(diagnosis: Diagnosis, observed: Sequence[Problem]) -> C
         independent = [problem for problem in independent if problem.code != NOT_SERVING]
     if not diagnosis.acts or not diagnosis.has_plan(Repairable):
         return find_causes(blocking, independent)
-    # The recovery comes before anything else, even if no problem describes what it repairs.
+    # The recovery comes next, even if no problem describes what it repairs.
     repaired = diagnosis.plan(Repairable).faults
-    return Causes(repaired, others=tuple(problem for problem in dict.fromkeys(independent) if problem not in repaired))
+    others = [problem for problem in dict.fromkeys(independent) if problem not in repaired]
+    if any(problem.code in URGENT for problem in others):
+        return find_causes([], [*others, *repaired])
+    return Causes(repaired, others=tuple(others))
 
 
 def _is_consequence(problem: Problem, diagnosis: Diagnosis) -> bool:
@@ -93,8 +101,17 @@ def _is_consequence(problem: Problem, diagnosis: Diagnosis) -> bool:
     return False
 
 
-def _choose_first(problems: Sequence[Problem]) -> list[Problem]:
-    """Return the first problem on all its hosts, every decision, and what is offered for the hosts of those."""
-    first = [problem for problem in problems if problem.code == problems[0].code or problem.decisions]
+def _choose_first(problems: Sequence[Problem], blocking: Sequence[Problem]) -> list[Problem]:
+    """Return what is urgent or comes first, on all its hosts, and all that the next command depends on."""
+    codes = {problem.code for problem in problems if problem.code in URGENT}
+    for problem in problems if blocking or not codes else ():
+        codes.add(problem.code)
+        if problem.remedy or problem.decisions:  # Any other problem only leads up to the problem that says what to do.
+            break
+    if any(problem.decisions for problem in problems):
+        # The command with those decisions is refused until the other blocking problems are resolved too.
+        codes |= {problem.code for problem in problems if problem in blocking and not problem.is_foreseen}
+    first = [problem for problem in problems if problem.code in codes or problem.decisions]
     hosts = {problem.host for problem in first}
-    return [problem for problem in problems if problem in first or (problem.code in OFFERS and problem.host in hosts)]
+    first += [problem for problem in problems if problem.code in OFFERS and problem.host in hosts]
+    return sorted(dict.fromkeys(first), key=lambda problem: problem.code not in URGENT)

@@ -26,6 +26,7 @@ TAKEN, REVISION = "Taken", "Revision"
 REASON = "Reason"
 """The label of why a host is left out. It may have a number that changes, such as the free space."""
 DATA_LOSS = "Data loss"
+WARNING = "Warning"
 NOT_BINDING = (COMPANIONS, PROTECTION, TAKEN, REVISION, REASON)
 """The labels of the items that may change without voiding a confirmation."""
 

@@ -30,9 +30,7 @@ class Outlook:
         codes = ", ".join(dict.fromkeys(one.code for one in self.remaining if (one.code, one.host) not in later))
         first = f"resolve {codes} first. Then " if codes else ""
         line = (
-            invocation.command("recovery", adding=self.decisions)
-            if mode == "checks"
-            else invocation.again(self.decisions)
+            invocation.command("plan", adding=self.decisions) if mode == "checks" else invocation.again(self.decisions)
         )
         return lines(f"If you agree with {which}, {first}run:", command(line))
 

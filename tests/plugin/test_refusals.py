@@ -69,7 +69,7 @@ REFUSALS = [
     ("blocked port", (), "Open the peer port", ""),
     ("no backup space", (), "Free at least 140 MB", ""),
     ("outside cause", (), "is masked", ""),
-    ("damaged data", (), "rerun with `--fence`", f"--survivor {name(1)}"),
+    ("damaged data", (), "with `--fence`", f"--survivor {name(1)}"),
     ("loss to accept", ("--survivor", name(0), "--lost", name(2)), "Only one history can be kept", "--accept-loss"),
 ]
 

@@ -27,8 +27,13 @@ _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
 
 
-def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Problem]:
-    """Return a problem if a host could not be fully surveyed. `lost` means that the inventory declares it lost."""
+def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, reached: Sequence[HostFacts] = ()) -> list[Problem]:
+    """Return a problem if a host could not be fully surveyed.
+
+    Args:
+        lost: The inventory declares it lost.
+        reached: The other hosts, whose markers show whether a recovery has removed it while it was down.
+    """
     if isinstance(facts, HostFacts):
         return check_all_known(facts)  # Otherwise a check would pass although it has not seen the certificates.
     if not isinstance(facts, UnreachableHost):
@@ -41,6 +46,10 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
         remedy = f"{facts.advice}\nThen run `{invocation.command('recovery')}` to make it a member again."
         return [Problem("check-host-lost", facts.name, summary, remedy)]
     summary = f"{_describe_failure(facts)}: {facts.reason.rstrip('.')}."
+    if not facts.alive and any(host.forced_by and facts.name in host.forced_by.unseen for host in reached):
+        summary += " A recovery has removed its member. If such hosts return with their old data, they can form a second cluster."
+        remedy = f"As soon as such a host is up, run:\n  {invocation.plain('recovery')}"
+        return [Problem("check-host-lost" if lost else "check-host-unreachable", facts.name, summary, remedy)]
     if not lost:
         remedy = facts.advice
         if not facts.alive:

@@ -37,4 +37,6 @@ def _as_later(problem: Problem, assumed: Decisions) -> Problem:
         remedy = problem.remedy and lines("Only after the decisions above:", problem.remedy)
     else:
         remedy = problem.remedy and f"Once you have decided, the next run shows how to resolve {problem.code}."
-    return replace(problem, summary=lines(problem.summary, f"This assumes `{assumed}`."), remedy=remedy)
+    return replace(
+        problem, summary=lines(problem.summary, f"This assumes `{assumed}`."), remedy=remedy, is_foreseen=True
+    )

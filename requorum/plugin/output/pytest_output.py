@@ -25,6 +25,8 @@ def quieten_pytest(config: pytest.Config, *, is_brief: bool) -> None:
     reporter._report_keyboardinterrupt = lambda: None
     write_sep = reporter.write_sep
     reporter.write_sep = lambda sep, *args, **kwargs: None if sep == "!" else write_sep(sep, *args, **kwargs)
+    write_line = reporter._tw.line  # pytest ends the session with an empty line, for which a screen has no room.
+    reporter._tw.line = lambda text="", **markup: write_line(text, **markup) if text else None
     if session := config.pluginmanager.getplugin("dsession"):  # xdist announces its workers at any verbosity
         session.terminal = None
         config.pluginmanager.unregister(name="terminaldistreporter")

@@ -51,7 +51,7 @@ def show_ending(ending: Ending) -> list[tuple[str, str]]:
     details = [*_describe_details(ending), *ending.evidence]
     after = [*_describe_causes(ending), *_describe_next_step(ended)]
     if ended.exit == DONE and ending.has_changed:
-        return [result, *_with_tones([*details, *after])]
+        return [("", ""), result, *_with_tones([*details, *after])]
     return [*_with_tones(details), ("", ""), result, *_with_tones(after)]
 
 

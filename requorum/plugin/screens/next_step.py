@@ -12,14 +12,14 @@ from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, REFUSED
-from requorum.plugin.output.alike import merge_advice, merge_problems
+from requorum.plugin.output.alike import merge_advice, merge_alike, merge_problems
 from requorum.plugin.output.last_block import blocking_problems
 from requorum.plugin.output.layout import flowed, unique
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.state import describe_state
 from requorum.plugin.steps.failure import Failure
 from requorum.run.base_run import BaseRun
-from requorum.run.causes import Causes, find_causes, find_causes_of_check
+from requorum.run.causes import Causes, Repairable, find_causes, find_causes_of_check
 from requorum.run.verdict import Verdict
 
 
@@ -95,8 +95,6 @@ def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
 def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, causes: Causes) -> NextStep:
     preview = NextStep("To see what a recovery would do, run:", invocation.command("plan"))
     is_check = run.mode == "checks" and run.diagnosis is not None and not stop.reason and ended.exit == FAILED
-    if is_check and run.acts:
-        return preview
     advice = _list_advice(run, stop, causes)
     if is_check and not advice:
         return preview
@@ -118,7 +116,9 @@ def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
     refusal = cluster_of(run).procedures.leading.refusal
     problems = [*blocking_problems(run), *(problem for failure in stop.failures for problem in failure.problems)]
     remedies = tuple(problem.remedy for problem in problems if problem.remedy)  # A text may put the host before one.
-    texts = [("", stop.advice), *((problem.host, problem.remedy) for problem in causes.first)]
+    repaired = run.diagnosis.plan(Repairable).faults if run.diagnosis else ()  # A plan shows their repair.
+    texts = [("", stop.advice)]
+    texts += [(problem.host, problem.remedy) for problem in causes.first if problem not in repaired]
     for failure in stop.failures:
         # The advice of a check is only to make a plan.
         is_shown = not failure.problems or any(problem in causes.first for problem in failure.problems)
@@ -159,8 +159,9 @@ def _describe_unexplained(run: BaseRun, stop: Stop) -> list[str]:
     for failure in stop.failures:
         if details := unique(failure.details):
             summary = lines(f"Expected: {failure.expected}.", f"Found: {lines(*details)}")
-            unexplained.append(Problem("", failure.host, summary))
-    return [text.removeprefix("[] ") for text in _describe(run, unexplained)]
+            unexplained.append((failure.host, summary))
+    names = HostNames(run.inventory.all_names)
+    return [f"{names.shorten(hosts)}: {summary}" for hosts, summary in merge_alike(unexplained)]
 
 
 def _name_others(run: BaseRun, others: Sequence[Problem]) -> str:

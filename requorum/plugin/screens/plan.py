@@ -9,7 +9,7 @@ from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import LABEL_WIDTH, flowed, grouped, labelled, merge_hosts, wrap
 from requorum.plugin.screens.names import HostNames
 from requorum.run.base_run import BaseRun
-from requorum.run.description import DATA_LOSS, Item
+from requorum.run.description import DATA_LOSS, WARNING, Item
 
 
 def show_plan(run: BaseRun, items: Sequence[Item]) -> str:
@@ -25,6 +25,9 @@ def show_plan(run: BaseRun, items: Sequence[Item]) -> str:
     by_label = grouped(merge_hosts(notable, run.inventory.all_names))
     loss, closing = by_label.pop(DATA_LOSS, []), by_label.pop("", [])
     for label, texts in by_label.items():
+        if label == WARNING:
+            lines += [labelled("warning", flowed(names.shorten(text))) for text in texts]
+            continue
         label = label if label.isupper() else label[0].lower() + label[1:]
         lines.append(labelled(label, *(flowed(names.shorten_subject(text)) for text in texts)))
     lines += [labelled("data loss", flowed(names.shorten(text))) for text in loss]

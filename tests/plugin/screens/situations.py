@@ -56,5 +56,6 @@ CASES = {
     "statefulset-two-emptied": Case(Situation(LOST_QUORUM), ("check", "recover"), "statefulset"),
     "statefulset-one-emptied": Case(ONE_EMPTIED, ("check", "recover"), "statefulset"),
     "k3s-two-emptied": Case(Situation(LOST_QUORUM), ("check", "plan"), "k3s"),
+    "k3s-one-emptied": Case(ONE_EMPTIED, ("recover",), "k3s"),
     "k3s-two-dead": Case(TWO_DEAD, ("plan",), "k3s"),
 }

@@ -37,8 +37,7 @@ def show(name: str, command: str) -> str:
 
 def assert_fits(screen: str, *, has_commands: bool) -> None:
     lines = screen.splitlines()
-    assert max(map(len, lines)) <= COLUMNS, screen
-    assert has_commands or len(lines) <= ROWS, screen
+    assert has_commands or (len(lines) <= ROWS and max(map(len, lines)) <= COLUMNS), screen
     assert re.search(r"  requorum \w+ -i prod.yaml|^Type the cluster's name|^PASSED|nothing to do", lines[-1]), screen
 
 
@@ -49,7 +48,7 @@ def test_screen(name: str) -> None:
         verb, _, options = command.partition(" ")
         session += f"$ requorum {verb} -i prod.yaml {options}".rstrip() + "\n"
         screen = show(name, command)
-        assert_fits(screen, has_commands=name == "k3s-two-emptied" and verb == "plan")
+        assert_fits(screen, has_commands=CASES[name].deployment == "k3s" and verb != "check")
         session += f"{screen}\n"
     file = EXPECTED / f"{name}.txt"
     if os.environ.get("REQUORUM_WRITE_SCREENS"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 from requorum.common.decisions import Decisions
@@ -17,7 +18,7 @@ EMPTIED = Problem("emptied-voter-not-stopped", "c", "")
 
 
 def problem(code: str, host: str = "a") -> Problem:
-    return Problem(code, host, "It has a fault.")
+    return Problem(code, host, "It has a fault.", "Correct it.")
 
 
 def test_the_first_problem_is_the_cause_on_all_its_hosts():
@@ -59,3 +60,21 @@ def test_a_member_that_does_not_serve_is_the_cause_only_if_there_is_no_other():
     diagnosis = Diagnosis(Verdict.LOST, (), may_continue=False)
     assert find_causes_of_check(diagnosis, [leaderless, emptied]) == Causes((emptied,))
     assert find_causes_of_check(diagnosis, [leaderless]) == Causes((leaderless,))
+
+
+def test_a_start_that_would_delete_data_comes_before_a_stopped_member():
+    stopped, deleting = problem("member-stopped"), problem("launcher-deletes-data")
+    diagnosis = Diagnosis(Verdict.RESTARTABLE, (), to_start=("a",)).with_plan(Repairable((stopped,)))
+    assert find_causes_of_check(diagnosis, [stopped, deleting]) == Causes((deleting,), (), (stopped,))
+
+
+def test_a_problem_without_a_remedy_is_shown_with_the_one_that_has_it():
+    finding, commands = Problem("member-emptied", "a", ""), problem("etcd-managed-elsewhere", "")
+    assert find_causes([finding, commands], []) == Causes((finding, commands))
+
+
+def test_a_decision_is_shown_with_what_else_blocks_its_command():
+    foreseen = replace(problem("data-not-in-place"), is_foreseen=True)
+    assert find_causes([LOST, problem("clock-skew"), foreseen], []) == Causes(
+        (LOST, problem("clock-skew")), (), (foreseen,)
+    )

@@ -25,6 +25,7 @@ from tests.unit.builders import (
     name,
     names,
     peer,
+    recovery_marker,
     stopped,
     survey,
     unreachable,
@@ -147,3 +148,9 @@ def test_a_quorum_that_returns_stops_the_run_with_good_news() -> None:
     for doubt in doubts:
         [problem] = check_verdict(replace(diagnosis, **doubt), Verdict.LOST, name(0))
         assert "regained quorum" not in problem.summary
+
+
+def test_a_host_that_a_recovery_has_not_seen_is_to_be_fenced_when_it_returns() -> None:
+    survivor = replace(healthy(0), forced_by=replace(recovery_marker(), unseen=(name(1),)))
+    [removed], [other] = (reachability(unreachable(n), lost=False, reached=[survivor]) for n in (1, 2))
+    assert ("second cluster" in removed.summary, "second cluster" in other.summary) == (True, False)

@@ -141,7 +141,7 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
     for found in (decide(other, states), decide(other, states, 0), decide(other, states, accept=True)):
         assert not found.acts
         assert found.problems[0].decisions == Decisions(survivor=name(0), accept_loss=True)
-        assert says in found.proof[0]
+        assert says in "\n".join(found.proof)
     accepted = decide(other, states, 0, accept=True)
     assert accepted.acts
     assert f"only on {name(1)} is lost" in accepted.loss
@@ -149,11 +149,11 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
 
 def test_choice_shows_the_keys_of_each_history_and_what_keeping_it_loses(decide: Decide) -> None:
     states = {50: {}, 900: {b"heartbeat": b"1"}}
-    shown = decide(forced(1), states, 0).proof[0].splitlines()
+    shown = "\n".join(decide(forced(1), states, 0).proof[:3]).splitlines()
     assert [row.split()[-1] for row in shown[1:4]] == ["keys", "2", "1"]
     own = f"- Keeping {name(0)} loses 1 key that only {name(1)} has: heartbeat."
     assert shown[-2:] == [own, f"- Keeping {name(1)} loses 2 keys that only {name(0)} has: a, new."]
-    decided_proof = decide(forced(1), states, 0, accept=True).proof[0].splitlines()
+    decided_proof = "\n".join(decide(forced(1), states, 0, accept=True).proof).splitlines()
     assert [line for line in decided_proof if line.startswith("- Keeping")] == [own]
 
 

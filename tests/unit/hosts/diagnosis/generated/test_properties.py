@@ -346,7 +346,7 @@ def test_no_combination_of_losses_has_an_empty_part():
 
 
 def test_hosts_without_usable_data_share_a_reason():
-    assert "etcd-0.example.com, etcd-2.example.com: Its data is gone." in recover("empty damaged empty").output
+    assert "etcd-0, etcd-2: Its data is gone." in recover("empty damaged empty").output
 
 
 def test_a_salvage_leaves_out_the_other_history(monkeypatch):
