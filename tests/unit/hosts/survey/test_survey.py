@@ -169,7 +169,7 @@ class CutShort:
 
 def test_machine_facts_that_time_out_are_read_again_and_never_used(monkeypatch: pytest.MonkeyPatch) -> None:
     """Their last lines say whether a recovery has saved a WAL segment, and would parse as "no" if they were missing."""
-    monkeypatch.setattr("requorum.hosts.facts.machine.system.parse", lambda text, known: machine(0, hostname=text))
+    monkeypatch.setattr("requorum.hosts.facts.machine.system.parse", lambda text, **_: machine(0, hostname=text))
     assert Surveyor({name(0): CutShort(1)}, "/backup").again(facts(0), "machine").machine.hostname == "whole"
     with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
         Surveyor({name(0): CutShort(2)}, "/backup").again(facts(0), "machine")
