@@ -89,7 +89,7 @@ def test_an_installed_command_ignores_other_projects(venv: Path, here: Path, lin
 
 def test_advice_fits_the_installed_command(venv: Path, here: Path) -> None:
     result = call(venv, here, "requorum check -i prod.yaml --reports out")
-    result.assert_output(FAILED, "`requorum plan -i prod.yaml --reports out`", "details requorum explain ")
+    result.assert_output(FAILED, "requorum plan -i prod.yaml --reports out", "[host-unreachable]")
     [report] = here.glob("out/prod/*/report.html")
     assert "<code>requorum check -i prod.yaml --reports out</code>" in report.read_text()
 
@@ -100,7 +100,7 @@ def test_several_clusters_are_checked_with_the_installed_library(venv: Path, her
     break_pytest_in(here)
     line = "requorum check -i prod.yaml -i test.yaml"
     call(venv, here, line).assert_output(
-        FAILED, "prod 2 FAILED unproven", "test 2 FAILED unproven", "plan -i test.yaml`"
+        FAILED, "prod 2 FAILED unproven", "test 2 FAILED unproven", "plan -i test.yaml"
     )
     assert journaled_command(here, "test") == line
 
@@ -137,7 +137,7 @@ def test_another_pytest_project_is_unaffected(venv: Path, tmp_path: Path) -> Non
 
 def test_a_git_url_installs_a_working_command(tmp_path: Path, here: Path) -> None:
     venv = installs.with_borrowed_dependencies(tmp_path / "venv", installs.git_url(tmp_path / "repository"))
-    call(venv, here, "requorum plan -i prod.yaml").assert_output(REFUSED, "was changed. cause [", "requorum explain ")
+    call(venv, here, "requorum plan -i prod.yaml").assert_output(REFUSED, "[host-unreachable]")
     call(venv, here, "requorum explain host-unreachable").assert_output(0, "host-unreachable")
 
 
