@@ -1,7 +1,7 @@
 """End an unfinished repair that an outage has overtaken.
 
 A recovery that continued under the repair's marker would take old backups for current ones, and an old state for the one
-to roll back to. So it begins anew, and finds again whatever part of the repair the cluster needs.
+to roll back to. So it starts from the beginning, and finds whatever part of the repair the cluster needs.
 """
 
 from __future__ import annotations

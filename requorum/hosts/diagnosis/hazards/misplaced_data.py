@@ -203,7 +203,7 @@ def find_misplaced_data(
     problems = []
     for facts in emptied:
         if inventory.consent.gives_up_unreadable(facts.name) or not _may_have_newer_data(facts, revision):
-            continue  # `retired_hosts` still asks about the writes that were read on a host that is given up.
+            continue  # `retired_hosts` still asks about the writes that were read on a lost or replaced host.
         explanation = _explain(facts, revision)
         give_up = Decisions(replace=(facts.name,))
         if any(copy.extra and copy.extra.count for copy in facts.left_behind):

@@ -76,7 +76,7 @@ def _ends_by(copy: NearbyData, revision: int) -> bool:
 
 def _ask_about_copy(host: str, copy: NearbyData) -> Problem:
     """No flag is recommended, because a pasted command must not give up writes that can still be kept."""
-    summary = f"Its member is given up, but its data still counts. {describe_extra_writes(copy, with_keys=True)}"
+    summary = f"Its member will be removed, but its data still counts. {describe_extra_writes(copy, with_keys=True)}"
     if copy.extra and copy.extra.has_diverged:
         summary += " The members have other writes, so only one of the two histories can be kept."
     give_up = flags_for(LossKind.DAMAGED_MEMBER)

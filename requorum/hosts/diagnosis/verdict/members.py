@@ -430,7 +430,7 @@ def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_wri
     elif facts in hosts.healthy:
         state = MemberState.HEALTHY
     elif hosts.inventory.consent.keeps_stopped(host):
-        state = MemberState.NO_USABLE_DATA  # Even a join that has begun is given up.
+        state = MemberState.NO_USABLE_DATA  # This also ends a join that has begun.
     elif not member.client_urls and host not in hosts.having(Standing.APART):
         # A member publishes its client URLs when it first starts, so this one was only added. A host with another
         # history cannot simply start it, because etcd would continue with that history.
