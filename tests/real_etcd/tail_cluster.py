@@ -8,16 +8,16 @@ import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import time
 import zlib
-from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any
+
+from tests.ports import free_port
 
 BUSY = (OSError, http.client.HTTPException, ValueError)
 """The exceptions raised by a request to a member that was killed or has no leader."""
@@ -29,20 +29,6 @@ def until(what: str, condition: Callable[[], bool], seconds: float = 90) -> None
         if time.monotonic() > end:
             raise TimeoutError(f"waited {seconds} s for {what}")
         time.sleep(0.02)
-
-
-_recent_ports: deque[int] = deque(maxlen=200)
-
-
-def free_port() -> int:
-    """Return an unused port. Until a member listens on it, the kernel may offer it again, so recent ones are skipped."""
-    while True:
-        with socket.socket() as found:
-            found.bind(("127.0.0.1", 0))
-            port = int(found.getsockname()[1])
-        if port not in _recent_ports:
-            _recent_ports.append(port)
-            return port
 
 
 @dataclass(frozen=True)

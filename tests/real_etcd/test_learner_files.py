@@ -10,7 +10,8 @@ import pytest
 from requorum.etcd.api.responses import parse_list
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT
 from requorum.statefulset.data.learner_files import write_learner_files
-from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, free_port, until
+from tests.ports import free_port
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
 
 
 def ask(member: Member, *words: str, check: bool = True) -> str:

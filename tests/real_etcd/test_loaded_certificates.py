@@ -13,7 +13,7 @@ from lab import wait
 from requorum.hosts.facts.pki import certificates
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.launchers.facts.preamble import variable_of
-from tests.real_etcd.ports import free_ports
+from tests.ports import free_ports
 from tests.unit.made_certificates import KEYS, certificate
 
 

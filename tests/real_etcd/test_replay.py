@@ -31,8 +31,9 @@ from requorum.offline.backups.snapshot_file import SnapshotError, open_store, re
 from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.sandbox import RESULT
 from requorum.remote import Remote
+from tests.ports import free_port
 from tests.real_etcd.members import BUMP, compare, ctl, matches, put, restored, save
-from tests.real_etcd.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
+from tests.real_etcd.tail_cluster import Client, Cluster, Etcd, Member, b64
 from tests.real_etcd.tail_host import LocalHost, facts_of
 from tests.real_etcd.tail_load import Writer
 

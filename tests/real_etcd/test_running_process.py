@@ -12,7 +12,7 @@ import pytest
 from requorum.hosts.facts.machine import running
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import RunningEtcd
-from tests.real_etcd.ports import free_ports
+from tests.ports import free_ports
 from tests.unit import builders
 
 FILE_LIMIT = 200

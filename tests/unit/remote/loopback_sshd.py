@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from requorum.inventory import EtcdHost, Ssh
+from tests.ports import free_port
 
 NAME = "etcd-0.example.com"
 
@@ -33,12 +34,6 @@ def public(file: Path) -> str:
 def fingerprint(file: Path) -> str:
     shown = subprocess.run(["ssh-keygen", "-lf", f"{file}.pub"], check=True, capture_output=True, text=True).stdout
     return shown.split()[1]
-
-
-def free_port() -> int:
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        return int(sock.getsockname()[1])
 
 
 def becomes_true(condition: Callable[[], bool], seconds: float = 10) -> bool:

@@ -19,7 +19,8 @@ from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.endpoint import resolve
 from requorum.run.unknown import UnreachableHost
-from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, free_port, keygen
+from tests.ports import free_port
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, keygen
 
 Connect = Callable[[EtcdHost], Remote]
 

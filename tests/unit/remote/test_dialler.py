@@ -29,8 +29,9 @@ from requorum.remote.probes import ports
 from requorum.run.performance.findings import Performance
 from requorum.run.snapshots.source import SnapshotSource
 from requorum.run.unknown import UnreachableHost, as_unreachable
+from tests.ports import free_port
 from tests.unit.builders import healthy, inventory, leaderless, name, names, recovery_marker, stopped
-from tests.unit.remote.loopback_sshd import Sshd, becomes_true, free_port
+from tests.unit.remote.loopback_sshd import Sshd, becomes_true
 
 NO_ROUTE = OSError(errno.EHOSTUNREACH, "No route to host")
 

@@ -10,8 +10,9 @@ import pytest
 
 from requorum.cli.init import command
 from requorum.inventory import ssh_config
+from tests.ports import free_port
 from tests.unit.cli.init.conftest import Done, Init, write
-from tests.unit.remote.loopback_sshd import Sshd, Start, free_port
+from tests.unit.remote.loopback_sshd import Sshd, Start
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the servers run commands as root or as nobody")
 
