@@ -22,6 +22,7 @@ from requorum.api import (
     check_verdict,
     command_for,
     describe_left_out,
+    find_left_behind,
     note_each,
     postcondition,
     precondition,
@@ -37,8 +38,9 @@ def test_reached(host: Host, cluster: Cluster) -> None:
     """A host without a working SSH login cannot be recovered."""
     facts = cluster.run.all_hosts[host.name]
     lost = host.is_etcd_host and cluster.declared_lost(host.name)
+    is_left_behind = host.name in find_left_behind(cluster.diagnosis, cluster.reached)
     with precondition("Requorum can log in to the host"):
-        require(reachability(facts, lost=lost, reached=cluster.reached))
+        require(reachability(facts, lost=lost, is_left_behind=is_left_behind))
     note_each(check_not_declared_lost(facts, cluster.diagnosis.members, lost=lost))
 
 

@@ -31,6 +31,7 @@ from requorum.hosts.diagnosis.health import (
     check_not_declared_lost,
     check_same_member_list,
     check_starts_at_boot,
+    find_left_behind,
     inventory_cleanup_notes,
     loopback_note,
     reachability,

@@ -127,6 +127,9 @@ class HostCluster(ManagedCluster[Run]):
     def targets(self, step: Step) -> Sequence[object]:
         return targets(self.run, step)
 
+    def has_serving_member(self) -> bool:
+        return any(facts.api.is_healthy for facts in self.run.reached.values())
+
     def list_members(self) -> Sequence[Sequence[str]]:
         return survey.list_members(self.run)
 

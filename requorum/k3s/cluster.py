@@ -131,6 +131,9 @@ class K3sCluster(ManagedCluster[K3sRun]):
             cells["revision"] = str(server.revision)
         return cells
 
+    def has_serving_member(self) -> bool:
+        return any(server.api.is_healthy for server in self.run.survey.servers.values())
+
     def list_members(self) -> Sequence[Sequence[str]]:
         rows = [{"server": name, **self._describe(name)} for name in self.run.inventory.host_names]
         return [list(rows[0]), *(list(row.values()) for row in rows)]

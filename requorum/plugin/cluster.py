@@ -103,6 +103,10 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
     def list_members(self) -> Sequence[Sequence[str]]:
         """Return a heading and one row for each member, which begins with the name of its host."""
 
+    @abstractmethod
+    def has_serving_member(self) -> bool:
+        """Return whether any member served a linearizable read in the survey."""
+
     def members_table(self) -> str:
         """Return the table of the members in the full form."""
         return table(self.list_members())

@@ -30,6 +30,9 @@ NOT_SERVING = "member-not-serving"
 EXPLAINED_BY_REFUSAL = frozenset({"check-host-unreachable"})
 """These add nothing if the diagnosis has a problem of its own for the host."""
 
+CHOICES_OF_HISTORY = frozenset({"cloned-member", "foreign-cluster", "other-cluster-bootstrapped", "split-history"})
+"""The diagnosis asks with one of these which history to keep. What a check says of each host's history adds nothing."""
+
 PRECAUTIONS = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped"})
 """These say what to avoid while another problem is being resolved."""
 
@@ -95,6 +98,8 @@ def _is_consequence(problem: Problem, diagnosis: Diagnosis) -> bool:
         return True
     if problem.code in EXPLAINED_BY_REFUSAL:
         return any(other.host == problem.host for other in diagnosis.problems)
+    if problem.code in CHOICES_OF_HISTORY and problem not in diagnosis.problems:
+        return any(other.code in CHOICES_OF_HISTORY for other in diagnosis.problems)
     if problem.code in SYMPTOMS and diagnosis.verdict is not Verdict.HEALTHY:
         is_serving = problem.host in diagnosis.members and not diagnosis.down
         return diagnosis.verdict is Verdict.UNFINISHED or not is_serving

@@ -132,6 +132,9 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
     def describe_targets(self, hosts: set[str]) -> str:
         return "the StatefulSet and its members"
 
+    def has_serving_member(self) -> bool:
+        return bool(self.run.survey.serving)
+
     def list_members(self) -> Sequence[Sequence[str]]:
         rows = []
         for name, replica in self.run.survey.replicas.items():

@@ -142,7 +142,7 @@ class Recovery(Description[StatefulSetRun]):
         pods = ", ".join(self.run.rebuild.pods)
         if alarm := self.run.work.fatal_alarm:
             yield "Cause", describe_fatal_alarm(self.run.survey, alarm)
-        yield "Stop", "Every member. The StatefulSet is scaled to 0, and maintenance pods hold the members' names."
+        yield "Stop", "Every member. The StatefulSet is scaled to 0, and maintenance pods run meanwhile."
         if self.run.survey.workload.deletes_claims_when_scaled:
             until = "the fence is removed" if self.run.work.fenced else "the recovery ends"
             yield "Claims", f"`whenScaled` is set to Retain until {until}."

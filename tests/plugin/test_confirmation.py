@@ -30,7 +30,7 @@ def test_the_operator_must_type_the_cluster_name(project: Project, typed: str, e
             "Data loss: None.",
             "Fence:     b, c",
             "The point of no return is forcing the new cluster.",
-            "Until then, --abort undoes everything.",
+            "Until then, --abort rolls back.",
             "Rejoin:    b, c.",
         ):
             assert line in started.output

@@ -226,7 +226,9 @@ def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> Non
     """They form a quorum without the survivor, which is stopped and may already have had its WAL committed."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
-    assert_stops_before_force(done, "no unreachable host has come back")  # They may not have elected a leader yet.
+    # They may not have elected a leader yet.
+    assert_stops_before_force(done, "no unreachable host has come back")
+    assert REGAINED in done.flat or DO_NOT_FORCE in done.flat
     lab3.wait_healthy(LOST)
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -269,6 +271,7 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
 
     done = run_with_pause(lab, "test_fence[etcd-1.example.com] read 1", back, tmp_path / "meet", inventory=inventory)
     assert_stops_before_force(done, "FAILED   30", "quorum has not returned since the survey")
+    assert REGAINED in done.flat or DO_NOT_FORCE in done.flat
     lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
     lab.boot("etcd-3", "etcd-4")
     assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED])

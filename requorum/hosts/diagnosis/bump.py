@@ -74,6 +74,6 @@ def describe_second_cluster(marker: Marker, hosts: Sequence[str], reached: Colle
     if away and marker.forces:
         return (
             f"{away} may return with their old data. Their etcd then exits as soon as it reaches {marker.survivor}. "
-            "If it cannot reach that host, they form a second, writable cluster. Rerun when they are back."
+            "If it cannot reach that host, they form a second, writable cluster."
         )
     return ""

@@ -27,12 +27,12 @@ _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
 
 
-def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, reached: Sequence[HostFacts] = ()) -> list[Problem]:
+def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, is_left_behind: bool = False) -> list[Problem]:
     """Return a problem if a host could not be fully surveyed.
 
     Args:
         lost: The inventory declares it lost.
-        reached: The other hosts, whose markers show whether a recovery has removed it while it was down.
+        is_left_behind: It is among `find_left_behind`.
     """
     if isinstance(facts, HostFacts):
         return check_all_known(facts)  # Otherwise a check would pass although it has not seen the certificates.
@@ -46,10 +46,10 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, reached: Sequ
         remedy = f"{facts.advice}\nThen run `{invocation.command('recovery')}` to make it a member again."
         return [Problem("check-host-lost", facts.name, summary, remedy)]
     summary = f"{_describe_failure(facts)}: {facts.reason.rstrip('.')}."
-    if not facts.alive and any(host.forced_by and facts.name in host.forced_by.unseen for host in reached):
+    if is_left_behind and not facts.alive and not lost:
         summary += " A recovery has removed its member. If such hosts return with their old data, they can form a second cluster."
         remedy = f"As soon as such a host is up, run:\n  {invocation.plain('recovery')}"
-        return [Problem("check-host-lost" if lost else "check-host-unreachable", facts.name, summary, remedy)]
+        return [Problem("check-host-unreachable", facts.name, summary, remedy)]
     if not lost:
         remedy = facts.advice
         if not facts.alive:
@@ -65,6 +65,12 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, reached: Sequ
         summary += f" It {facts.responder}, but could not be surveyed."
         remedy = f"{facts.advice}\n{remedy}"
     return [Problem("check-host-lost", facts.name, summary, remedy)]
+
+
+def find_left_behind(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
+    """Return the hosts without which a recovery or a restore has started a new cluster, and that have not joined since."""
+    is_new_cluster = any(facts.forced_by or facts.restored_by for facts in reached)
+    return diagnosis.missing if is_new_cluster and diagnosis.verdict is Verdict.HEALTHY else ()
 
 
 def _describe_failure(facts: UnreachableHost) -> str:

@@ -225,7 +225,7 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
         "host-not-declared-lost",
         facts.name,
         failure,
-        lines("Bring the host up.", f"If it will not come back by itself, {set_lost(facts.name)}."),
+        f"Bring the host up, or make sure that it stays off and {set_lost(facts.name)}.",
         Decisions(lost=(facts.name,)),
         Evidence.UNREACHABLE_HOST,
     )

@@ -53,8 +53,8 @@ def host_changes(run: Run) -> Iterator[Item]:
 
 
 def no_return_notice(what: str, *, has_site_steps: bool) -> str:
-    undone = f"{invocation.name('abort')} undoes everything{' else' if has_site_steps else ''}"
-    return f"The point of no return is {what}.\nUntil then, {undone}. After that, it cannot."
+    abort = "`abort`" if invocation.is_command() else "--abort"
+    return f"The point of no return is {what}.\nUntil then, {abort} rolls back{' the rest' if has_site_steps else ''}."
 
 
 def bump_notice(bump: Bump) -> str:

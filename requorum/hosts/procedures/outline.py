@@ -17,11 +17,12 @@ def list_actions(run: Run) -> Iterator[str]:
         return
     restored = diagnosis.members if diagnosis.verdict is Verdict.RESTORE else ()
     to_fence = [name for name in diagnosis.others if name not in restored and not _is_fenced(run, name)]
-    fence = f", and keep etcd stopped on {_list(to_fence)}" if to_fence else ""
+    fence = f", and keep etcd stopped on {_list(to_fence)} for now" if to_fence else ""
     if fence or run.recovery == run.name:  # Otherwise an earlier run has made the backup.
         yield f"Take a backup{fence}."
     if restored:
-        yield f"Stop etcd on {_list(restored)}, move any old data aside, and start a new cluster from the snapshot."
+        yield f"Stop etcd on {_list(restored)}, and move any old data aside."
+        yield "Start a new cluster from the snapshot."
     if diagnosis.verdict is Verdict.LOST:
         yield f"Force a new cluster from the data of {diagnosis.survivor}."
     if diagnosis.to_start:

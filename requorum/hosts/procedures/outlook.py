@@ -35,8 +35,8 @@ def _as_later(problem: Problem, assumed: Decisions) -> Problem:
     """Withhold a remedy that is no decision, because following it first could destroy what an earlier problem protects."""
     if problem.decisions:
         remedy = problem.remedy and lines("Only after the decisions above:", problem.remedy)
-    else:
-        remedy = problem.remedy and f"Once you have decided, the next run shows how to resolve {problem.code}."
+        return replace(problem, remedy=remedy, is_foreseen=True)
+    remedy = problem.remedy and f"Once you have decided, the next run shows how to resolve {problem.code}."
     return replace(
         problem, summary=lines(problem.summary, f"This assumes `{assumed}`."), remedy=remedy, is_foreseen=True
     )

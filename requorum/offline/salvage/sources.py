@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
 from requorum.common.problems import Problem
-from requorum.common.wording import command, lines
+from requorum.common.wording import Routine, command, lines
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.deletions import group_deletions
@@ -483,7 +483,7 @@ class Sources:
         notes = findings.describe_damage(log, self._known(), self._linker.mismatches)
         notes += base.repairs
         if base.snapshot and not base.snapshot.has_checksum:
-            notes.append(f"{base.source} has no checksum, so a damaged value in it may go unnoticed.")
+            notes.append(Routine(f"{base.source} has no checksum, so a damaged value in it may go unnoticed."))
         if losses and revision == timeline.last_revision:
             notes += self._describe_unread()
         if is_rewound := revision < base.revision or base.is_in_use:

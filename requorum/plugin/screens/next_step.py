@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from requorum.audit.journal.records import Ended
 from requorum.common import invocation
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.plugin.cluster import cluster_of
@@ -118,7 +119,8 @@ def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
     remedies = tuple(problem.remedy for problem in problems if problem.remedy)  # A text may put the host before one.
     repaired = run.diagnosis.plan(Repairable).faults if run.diagnosis else ()  # A plan shows their repair.
     texts = [("", stop.advice)]
-    texts += [(problem.host, problem.remedy) for problem in causes.first if problem not in repaired]
+    to_resolve = [_without_own_name(problem) for problem in causes.first if problem not in repaired]
+    texts += [(problem.host, problem.remedy) for problem in to_resolve]
     for failure in stop.failures:
         # The advice of a check is only to make a plan.
         is_shown = not failure.problems or any(problem in causes.first for problem in failure.problems)
@@ -126,11 +128,18 @@ def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
             texts += [(failure.host, text) for text in failure.next_steps if not text.endswith(remedies)]
     if refusal:
         texts += [("", text) for text in refusal.advice if not text.endswith(remedies)]
-    advice = list(merge_advice([(host, text) for host, text in texts if text], causes.first))
+    advice = list(merge_advice([(host, text) for host, text in texts if text], [*causes.first, *to_resolve]))
     if any(problem.decisions for problem in causes.first):
         advice[:-1] = map(_as_flags, advice[:-1])  # The last advice has the command that continues.
     names = HostNames(run.inventory.all_names)
     return [flowed(names.shorten_subject(text)) for text in advice]
+
+
+def _without_own_name(problem: Problem) -> Problem:
+    """Return a problem whose remedy is the same for every lost host. The command that follows it names them all."""
+    if problem.decisions != Decisions(lost=(problem.host,)):
+        return problem
+    return replace(problem, remedy=problem.remedy.replace(f"`{problem.decisions}`", "`--lost`"))
 
 
 def _as_flags(advice: str) -> str:

@@ -15,14 +15,17 @@ from requorum.run.description import DATA_LOSS, WARNING, Item
 def show_plan(run: BaseRun, items: Sequence[Item]) -> str:
     """Return the outline of the run, and those items of its confirmation that the outline does not cover."""
     names, procedure = HostNames(run.inventory.all_names), cluster_of(run).procedures.leading
+    notable = [(label, text) for label, text in items if not isinstance(text, Routine)]
+    by_label = grouped(merge_hosts(notable, run.inventory.all_names))
+    actions = list(procedure.outline())
+    if len(actions) == 1:  # Only the backup precedes the repairs. Among other actions, each repair has its own place.
+        actions += [f"Repair {flowed(text)}" for text in by_label.pop("Repair", [])]
     lines = []
-    for number, action in enumerate(procedure.outline(), start=1):
+    for number, action in enumerate(actions, start=1):
         label = "plan" if number == 1 else ""
         lines.append(wrap(names.shorten(action), f"{label:{LABEL_WIDTH}}{number}. "))
     if procedure.terms.is_rollback:
         lines.append(wrap(procedure.heading()))
-    notable = [(label, text) for label, text in items if not isinstance(text, Routine)]
-    by_label = grouped(merge_hosts(notable, run.inventory.all_names))
     loss, closing = by_label.pop(DATA_LOSS, []), by_label.pop("", [])
     for label, texts in by_label.items():
         if label == WARNING:

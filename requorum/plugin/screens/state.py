@@ -10,12 +10,14 @@ from requorum.common.problems import Problem
 from requorum.common.wording import Routine
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.alike import merge_alike
-from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled, table
+from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, grouped, labelled, table
 from requorum.plugin.output.survey import explain_verdict, list_evidence
 from requorum.plugin.screens.names import HostNames
 from requorum.run.base_run import BaseRun
 from requorum.run.verdict import Verdict
 
+_SMALL_CLUSTER = 3
+_WIDEST_NAMES = 40
 _MEANINGS = {
     Verdict.UNPROVEN: "The cluster is not yet known to be safe to recover.",
     Verdict.UNFINISHED: "The cluster has recovery steps pending. No new cluster has to be forced.",
@@ -30,6 +32,8 @@ def describe_state(run: BaseRun) -> str:
     if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing and not diagnosis.meaning:
         hosts = len(diagnosis.members) + len(diagnosis.missing)
         meaning = f"The cluster has quorum, but its members are only {len(diagnosis.members)} of its {hosts} hosts."
+    if meaning == _MEANINGS[Verdict.UNPROVEN] and not cluster_of(run).has_serving_member():
+        meaning = "The cluster has no reachable quorum. A recovery is not yet known to be safe."
     cluster = f"Cluster {run.inventory.cluster}"
     if meaning.startswith("The cluster "):
         return cluster + meaning.removeprefix("The cluster")
@@ -47,12 +51,24 @@ def show_state(run: BaseRun, shown_later: Sequence[Problem] = ()) -> list[tuple[
     verdict = run.current_diagnosis.reported_verdict.value
     texts.append((labelled("verdict", f"{verdict}. {describe_state(run)}"), "bold"))
     rows = [(names.shorten(host), *cells) for host, *cells in cluster.list_members()]
-    texts.append((indent(table(rows), " " * LABEL_WIDTH), ""))
+    texts.append((indent(table(_merge_rows(rows)), " " * LABEL_WIDTH), ""))
     for procedure in cluster.procedures.all:
-        texts += [(labelled(label, flowed(text)), "") for label, text in procedure.inputs()]
+        for label, text in procedure.inputs():
+            if not isinstance(text, Routine):
+                texts.append((labelled(label, flowed(text)), ""))
     if evidence := _list_notable(run, shown_later):
         texts.append((labelled("evidence", flowed("\n".join(map(names.shorten_subject, evidence)))), ""))
     return texts
+
+
+def _merge_rows(rows: Sequence[Sequence[str]]) -> Sequence[Sequence[str]]:
+    """Return the table of a large cluster with one row for the hosts in each state, if their names are short."""
+    heading, *members = rows
+    hosts_by_state = grouped((tuple(cells), host) for host, *cells in members)
+    merged = [(", ".join(hosts), *state) for state, hosts in hosts_by_state.items()]
+    if len(members) <= _SMALL_CLUSTER or max(len(row[0]) for row in merged) > _WIDEST_NAMES:
+        return rows
+    return [heading, *merged]
 
 
 def _list_notable(run: BaseRun, causes: Sequence[Problem]) -> list[str]:

@@ -45,7 +45,8 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
     """Return what keeps Kubernetes from running a member's container, whatever its data is."""
     pod = replica.pod
     if pod and replica.node_error:
-        summary = f"Its node {pod.node} is unreachable: {replica.node_error}"
+        reason = replica.node_error.rpartition(": ")[2]  # What precedes it only names kubelet's address.
+        summary = f"Its node {pod.node} is unreachable ({reason})."
         remedy = "Bring the node back. Do not force the deletion of the pod, because its etcd may still be running."
         return Problem("node-unreachable", replica.name, summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
     claim_cause = _find_claim_cause(survey.target, replica)

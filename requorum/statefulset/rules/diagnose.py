@@ -258,7 +258,7 @@ def _describe_state(survey: Survey) -> Diagnosis:
     if survey.is_quorum_unknown:
         names = ", ".join(replica.name for replica in survey.failed if replica.obstacle or replica.node_error)
         meaning = "It is unknown whether the cluster has quorum."
-        return Diagnosis(Verdict.UNPROVEN, (f"Requorum cannot ask {names}.",), meaning=meaning)
+        return Diagnosis(Verdict.UNPROVEN, (Routine(f"Requorum cannot ask {names}."),), meaning=meaning)
     if survey.unasked and not serving:
         names = ", ".join(names_of(survey.unasked))
         return Diagnosis(

@@ -26,8 +26,7 @@ from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.work import Work
 
 _WHAT_LIFTS_IT = (
-    "Anything that sets the replicas lifts the fence, such as `kubectl scale`, `kubectl apply`, `helm upgrade`, "
-    "an autoscaler or a GitOps sync."
+    "Anything that sets the replicas lifts the fence, such as kubectl, Helm, an autoscaler or a GitOps sync."
 )
 
 
@@ -196,7 +195,7 @@ def describe_fence(survey: Survey, work: Work) -> str:
         sentences += [
             f"The StatefulSet is narrowed to {members}, so that it cannot start {', '.join(work.fenced)}.",
             _WHAT_LIFTS_IT,
-            "Old pods leave the Service, but existing connections in a network partition are not cut.",
+            "Open connections to the old pods are not cut.",
         ]
     if work.unfenced:
         sentences += _describe_unfenced(survey, work)

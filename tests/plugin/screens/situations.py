@@ -30,6 +30,7 @@ class Case:
 
 
 TWO_DEAD = Situation((leaderless(), UNREACHABLE, UNREACHABLE))
+TWO_LOST = "--lost etcd-1 --lost etcd-2"
 ONE_EMPTIED = Situation((serving(), serving(), EMPTIED))
 ALL_STOPPED = Situation((stopped(), stopped(), stopped()))
 
@@ -37,7 +38,7 @@ CASES = {
     "healthy": Case(Situation(HEALTHY), ("check", "plan")),
     # The fakes cannot simulate changes, so this plan runs only the first step.
     "two-emptied": Case(Situation(LOST_QUORUM), ("check", "plan -- -k test_verdict", "recover")),
-    "two-dead": Case(TWO_DEAD, ("check", "plan", "recover --lost etcd-1 --lost etcd-2")),
+    "two-dead": Case(TWO_DEAD, ("check", "plan", f"recover {TWO_LOST}")),
     "one-emptied": Case(ONE_EMPTIED),
     "one-dead": Case(Situation((serving(), serving(), UNREACHABLE)), ("plan",)),
     "one-stopped": Case(Situation((serving(), serving(), stopped()))),
@@ -45,15 +46,27 @@ CASES = {
     "one-damaged": Case(Situation((serving(), serving(), failing(BAD_DATABASE)))),
     "all-emptied": Case(Situation((stopped(None),) * 3)),
     "snapshot-only": Case(Situation((stopped(None),) * 3, restore=BEHIND), ("recover --restore snapshot.db",)),
+    "restore-beside-dead-hosts": Case(
+        Situation(TWO_DEAD.members, restore=BEHIND),
+        tuple(
+            f"{words} --restore snapshot.db"
+            for words in ("plan", f"plan {TWO_LOST}", f"recover {TWO_LOST} --accept-loss")
+        ),
+    ),
+    "restore-beside-serving": Case(Situation(HEALTHY, restore=BEHIND), ("plan --restore snapshot.db",)),
     "damaged-member-ahead": Case(Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED)), ("plan",)),
     "data-dir-moved": Case(Situation((leaderless(BEHIND), failing(None, renamed=serving().data), EMPTIED)), ("plan",)),
-    "empty-majority": Case(Situation((stopped(), serving(OTHER_HISTORY), serving(OTHER_HISTORY))), ("plan",)),
+    "empty-majority": Case(Situation((stopped(), serving(OTHER_HISTORY), serving(OTHER_HISTORY))), ("check", "plan")),
+    "two-histories-one-dead": Case(
+        Situation((stopped(), leaderless(OTHER_HISTORY), UNREACHABLE)), ("check", "plan --lost etcd-2")
+    ),
     "quota-full": Case(Situation(HEALTHY, alarm="NOSPACE"), ("check", "recover")),
     "slow-disks": Case(Situation((serving(sync_seconds=2),) * 3), ("check",)),
     "resumed": Case(Situation(LOST_QUORUM, is_unfinished=True), ("recover",)),
     "kubeadm-two-emptied": Case(Situation(LOST_QUORUM), ("recover",), "kubeadm"),
     "compose-two-emptied": Case(Situation(LOST_QUORUM), ("recover",), "compose"),
     "statefulset-two-emptied": Case(Situation(LOST_QUORUM), ("check", "recover"), "statefulset"),
+    "statefulset-two-dead": Case(TWO_DEAD, ("check", "plan", f"recover {TWO_LOST}"), "statefulset"),
     "statefulset-one-emptied": Case(ONE_EMPTIED, ("check", "recover"), "statefulset"),
     "k3s-two-emptied": Case(Situation(LOST_QUORUM), ("check", "plan"), "k3s"),
     "k3s-one-emptied": Case(ONE_EMPTIED, ("recover",), "k3s"),

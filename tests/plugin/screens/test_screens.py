@@ -37,20 +37,25 @@ def show(name: str, command: str) -> str:
 
 def assert_fits(screen: str, *, has_commands: bool) -> None:
     lines = screen.splitlines()
-    assert has_commands or (len(lines) <= ROWS and max(map(len, lines)) <= COLUMNS), screen
+    too_long = [line for line in lines if len(line) > COLUMNS]  # A command is never broken, so the terminal wraps it.
+    assert has_commands or len(lines) + len(too_long) <= ROWS, screen
+    assert has_commands or all(line.lstrip().startswith("requorum ") for line in too_long), screen
     assert re.search(r"  requorum \w+ -i prod.yaml|^Type the cluster's name|^PASSED|nothing to do", lines[-1]), screen
 
 
 @pytest.mark.parametrize("name", CASES)
 def test_screen(name: str) -> None:
     session = ""
+    screens = []
     for command in CASES[name].commands:
         verb, _, options = command.partition(" ")
         session += f"$ requorum {verb} -i prod.yaml {options}".rstrip() + "\n"
         screen = show(name, command)
-        assert_fits(screen, has_commands=CASES[name].deployment == "k3s" and verb != "check")
+        screens.append((verb, screen))
         session += f"{screen}\n"
     file = EXPECTED / f"{name}.txt"
     if os.environ.get("REQUORUM_WRITE_SCREENS"):
         file.write_text(session, encoding="utf-8")
+    for verb, screen in screens:
+        assert_fits(screen, has_commands=CASES[name].deployment == "k3s" and verb != "check")
     assert session == file.read_text(encoding="utf-8")

@@ -198,7 +198,7 @@ def test_the_operator_can_choose_the_fenced_data_at_the_cost_of_the_later_writes
 def test_the_limits_of_a_fence_are_stated():
     description = describe_fence(*rebuild_without([1, 2]))
     assert "narrowed to etcd-0, so that it cannot start etcd-1, etcd-2" in description
-    assert "kubectl scale" in description
+    assert "Anything that sets the replicas lifts the fence" in description
     assert "NOT FENCED" not in description
 
 

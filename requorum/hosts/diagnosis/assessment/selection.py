@@ -368,7 +368,7 @@ def _describe_recommendation(
     if recommended is not kept:
         survivor = _propose_survivor(recommended)
     if keeping(recommended).losing:
-        return f"The recommended survivor is {survivor}. No history is known to contain the others."
+        return f"The recommended survivor is {survivor}."
     return f"The recommended survivor is {survivor}. It has every write of the others."
 
 
@@ -419,7 +419,7 @@ def ask_for_choice(selection: Selection, flags: Decisions, advice: str = "") -> 
     losing = ", ".join(selection.losing)
     strangers = ", ".join(flags.replace)
     summary = lines(
-        "The data on the hosts cannot form one cluster. Only one history can be kept.",
+        "Only one history can be kept.",
         losing and f"The data on {losing} has, or may have, writes that {flags.survivor} lacks.",
         strangers and f"The cluster on {strangers} has no ID or address in common with it.",
     )
@@ -431,9 +431,9 @@ def ask_for_choice(selection: Selection, flags: Decisions, advice: str = "") -> 
         ),
         strangers and "If these are two clusters of yours, give each its own inventory.",
         advice,
-        "If your clients depend on another history, name one of its hosts instead.",
         f"To keep the data of {flags.survivor}, {rerun_with(flags)}.",
-        f"The data on {names_of(selection.discarded)} is then backed up and moved aside. It is not merged.",
+        f"The data on {names_of(selection.discarded)} is then moved aside, not merged.",
+        "If clients depend on another history, name its host instead.",
     )
     return Problem(code, "", summary, remedy, flags, Evidence.CONFLICTING_DATA)
 

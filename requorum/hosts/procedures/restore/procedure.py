@@ -220,7 +220,7 @@ class RestoreProcedure(Procedure):
 
     def explain_verdict(self) -> str:
         is_refused = self.run.request.restore and self.run.current_diagnosis.verdict is Verdict.UNPROVEN
-        return "It could not be established that a restore is safe." if is_refused else ""
+        return "The cluster is not yet known to be safe to restore." if is_refused else ""
 
     def explain_refusal(self) -> str:
         is_unusable = self.run.request.restore and self.run.current_diagnosis.snapshot is None
@@ -230,8 +230,9 @@ class RestoreProcedure(Procedure):
         if snapshot := self.run.current_diagnosis.snapshot:
             version = f", written by etcd {snapshot.etcd_version}" if snapshot.etcd_version else ""
             checksum = " Its checksum is correct." if snapshot.has_checksum else ""
-            contents = f"{describe_contents(snapshot)}, {size(snapshot.size)}{version}.{checksum}"
-            yield "snapshot", "\n".join((f"  {snapshot.label}", contents, f"Taken {_when(snapshot)}", *snapshot.notes))
+            contents = f"{describe_contents(snapshot)}. Taken {_when(snapshot)}"
+            yield "snapshot", lines(f"  {snapshot.label}", contents, *snapshot.notes)
+            yield "file", Routine(f"{size(snapshot.size)}{version}.{checksum}")
 
     def remarks(self) -> Iterator[str]:
         """Yield why --restore has no effect, if the cluster already comes from its snapshot."""
@@ -353,7 +354,8 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
         yield description.REVISION, consequences.bump_notice(bump)
     yield from run.current_diagnosis.plan(PatroniPlan).notices
     away = consequences.unreachable_hosts(run)
-    yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")
+    for label, text in consequences.about(away, "No SSH", "A later run will add each host that is back."):
+        yield label, Routine(text)
     yield from consequences.without_member(run)
     fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]
     yield from consequences.about(fenced, "Fence", consequences.FENCE_NOTICE)
@@ -369,7 +371,7 @@ def _when(snapshot: Snapshot) -> str:
         return _with_age(snapshot.taken_at)
     if snapshot.modified_at is None:
         return "at an unknown time."
-    return f"at an unknown time. The file was written or copied {_with_age(snapshot.modified_at)}"
+    return f"at an unknown time. The file is dated {date_and_clock(_as_text(snapshot.modified_at))}."
 
 
 def _with_age(moment: float) -> str:

@@ -171,7 +171,11 @@ def _weigh_losses(
     found = {f.name: describe_losses(f, snapshot, is_declared_lost=is_given_up(f.name)) for f in holders}
     for retired in list_leftovers(hosts.survey, snapshot.revision):
         found[retired.name] = [describe_extra_writes(copy) for copy in list_newer_copies(retired, hosts.survey)]
-    losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
+    hosts_by_loss: dict[str, list[str]] = {}
+    for name, texts in found.items():
+        for text in texts:
+            hosts_by_loss.setdefault(text, []).append(name)
+    losses = [f"{', '.join(names)}: {text}" for text, names in hosts_by_loss.items()]
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
     is_accepted = inventory.consent.allows(LossKind.REBUILD)
     if not losses and (not in_replay or is_accepted):

@@ -11,10 +11,12 @@ from requorum.hosts.diagnosis.health import (
     check_no_extra_initial_members,
     check_no_missing_initial_members,
     check_not_declared_lost,
+    find_left_behind,
     inventory_cleanup_notes,
     reachability,
 )
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from tests.unit.builders import (
     conf,
     emptied,
@@ -150,7 +152,9 @@ def test_a_quorum_that_returns_stops_the_run_with_good_news() -> None:
         assert "regained quorum" not in problem.summary
 
 
-def test_a_host_that_a_recovery_has_not_seen_is_to_be_fenced_when_it_returns() -> None:
-    survivor = replace(healthy(0), forced_by=replace(recovery_marker(), unseen=(name(1),)))
-    [removed], [other] = (reachability(unreachable(n), lost=False, reached=[survivor]) for n in (1, 2))
-    assert ("second cluster" in removed.summary, "second cluster" in other.summary) == (True, False)
+def test_a_host_that_a_recovery_has_left_behind_is_to_be_fenced_when_it_returns() -> None:
+    diagnosis = HostDiagnosis(Verdict.HEALTHY, (), members=(name(0),), missing=(name(1),))
+    assert find_left_behind(diagnosis, [replace(healthy(0), forced_by=recovery_marker())]) == (name(1),)
+    assert find_left_behind(diagnosis, [healthy(0)]) == ()
+    [problem] = reachability(unreachable(1), lost=False, is_left_behind=True)
+    assert "second cluster" in problem.summary

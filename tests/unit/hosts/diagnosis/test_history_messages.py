@@ -160,7 +160,7 @@ def test_a_refusal_says_whose_writes_the_recommended_survivor_lacks():
     (problem,) = select(at_rest(0, revision=60), at_rest(1, OTHER), keys=CONFLICTING).problems
     assert "Only one history can be kept." in problem.summary
     assert f"The data on {name(1)} has, or may have, writes that {name(0)} lacks." in problem.summary
-    assert f"The recommended survivor is {name(0)}. No history is known to contain the others." in problem.remedy
+    assert f"The recommended survivor is {name(0)}." in problem.remedy
 
 
 def test_a_refusal_claims_no_loss_and_no_unrelated_cluster_without_one():

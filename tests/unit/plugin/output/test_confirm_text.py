@@ -58,7 +58,7 @@ def test_the_point_of_no_return_of_an_unfinished_recovery(
     run.diagnosis = diagnose(run.inventory, run.survey)
     text = flatten(confirmation_text(run))
     assert ("The point of no return has passed" in text) == passed, text
-    assert ("--abort undoes everything" in text) != passed, text
+    assert ("--abort rolls back" in text) != passed, text
 
 
 def test_correcting_a_peer_url_is_a_point_of_no_return(tmp_path: Path) -> None:

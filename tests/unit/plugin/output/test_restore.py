@@ -50,7 +50,7 @@ def test_the_confirmation_describes_the_snapshot_and_the_new_cluster(tmp_path: P
         ({"v2_keys": 0}, "The backup has no v2 keys"),
         ({"v2_keys": None}, "Any v2 keys will be lost"),
         ({"taken_at": None}, "Taken: at an unknown time"),
-        ({"taken_at": None, "modified_at": 1e9}, "Taken: at an unknown time. The file was written or copied 2001"),
+        ({"taken_at": None, "modified_at": 1e9}, "Taken: at an unknown time. The file is dated 2001"),
         ({"taken_at": 2.0**33}, "in the future"),
     ],
 )
@@ -92,7 +92,7 @@ def test_the_survey_shows_the_snapshot_and_its_notes(tmp_path: Path) -> None:
     run = restoring(tmp_path, has_checksum=False, notes=("It has no checksum.",))
     text = flatten("\n".join(text for text, _ in describe_survey(run)))
     assert "prod: restore" in text
-    assert "Revision 7, 1,200 keys, 2.5 MB. Taken at an unknown time. It has no checksum." in text
+    assert "Revision 7, 1,200 keys. Taken at an unknown time. It has no checksum. file 2.5 MB." in text
 
 
 def test_a_restore_has_no_survivor_and_a_refused_one_is_no_restore(tmp_path: Path) -> None:

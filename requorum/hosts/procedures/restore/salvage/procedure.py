@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from requorum.common import bundle
 from requorum.common.rescued import UNCERTAIN_KEYS
+from requorum.common.wording import Routine
 from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
 from requorum.hosts.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
@@ -146,7 +147,7 @@ class SalvageProcedure(RestoreProcedure):
             return
         yield from super().inputs()
         if snapshot and snapshot.later_wal and not self.run.acts:  # otherwise the confirmation says it
-            yield "warning", salvage.describe_later_writes(snapshot.later_wal)
+            yield "warning", Routine(salvage.describe_later_writes(snapshot.later_wal))
 
     def remarks(self) -> Iterator[str]:
         """Yield why the options have no effect, if the cluster already comes from them."""

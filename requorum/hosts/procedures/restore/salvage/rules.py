@@ -96,6 +96,6 @@ def describe_repeat(rebuilt_at: int, revision: int) -> str:
 
 def describe_later_writes(wal: str) -> str:
     return lines(
-        f"The WAL in {wal} has later writes than the snapshot. To keep them, run this instead:",
+        f"{wal} has later writes. To keep them, run this instead:",
         command(invocation.command("recovery", to_revision=LATEST)),
     )
