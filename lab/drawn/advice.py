@@ -13,8 +13,8 @@ Flags = tuple[str, ...]
 _MARGIN = 10
 _ADVISING_BLOCK = re.compile(r"^(?:next|rerun|then run|caution|to do|warning) .*(?:\n {10}.*)*", re.MULTILINE)
 _PROGRAM = r"(?:\S+ -m )?requorum "
-_PASTED = re.compile(rf"^(?:[a-z]+)? +({_PROGRAM}.*)", re.MULTILINE)
-_HOST = r"etcd-\d+"
+_PASTED = re.compile(rf"^(?:[a-z]+|then run)? +({_PROGRAM}.*)", re.MULTILINE)
+_HOST = r"(?:etcd|cp|master|node)-\d+"
 _HOSTS = rf"{_HOST}[\w.]*(?:(?:, | and | \(likewise ){_HOST}[\w.]*)*\)?"
 _SET_BY_LAB = ("-i", "--inventory", "--confirm", "--reports")
 
@@ -48,7 +48,12 @@ Advice = Recover | Subcommand | Shell
 
 def find_pasted(output: str) -> list[Recover | Subcommand]:
     """Return the commands of Requorum that are on lines of their own, anywhere in the output."""
-    return [_parse_requorum(line) for line in _PASTED.findall(output.replace("\\\n", " "))]
+    return [_parse_requorum(line) for line in list_printed(output)]
+
+
+def list_printed(output: str) -> list[str]:
+    """Return those commands as they were printed."""
+    return _PASTED.findall(output.replace("\\\n", " "))
 
 
 def find_advice(output: str, given: Flags) -> list[Advice]:

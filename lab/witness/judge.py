@@ -33,7 +33,7 @@ RESTART_SECONDS = 60
 
 _ANNOUNCES_STOP = re.compile(
     r"Restore: [^:]+ etcd will be stopped there|The cluster will be stopped|[Ss]top:? Every member"
-    r"|and start a new cluster from the snapshot"
+    r"|Start a new cluster from the snapshot"
 )
 _ANNOUNCES_PAUSE = re.compile(r"[Ww]rites (will|may) pause|can interrupt writes")
 _CONSENT = ("--accept-loss", "--restore")

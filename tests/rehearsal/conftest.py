@@ -23,7 +23,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, LabError, Spec, binaries, requirements, state
-from tests.rehearsal import member_logs, systems_results, witnesses
+from tests.rehearsal import following, member_logs, systems_results, witnesses
 from tests.rehearsal.runbook_runs import reports_of
 
 Labs = Callable[..., Lab]
@@ -58,8 +58,13 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
-    """Fail a rehearsal that ends with a healthy cluster, if `explain` finds a current fault in a member's log."""
+    """Fail a rehearsal that ends with a healthy cluster, if `explain` finds a current fault in a member's log.
+
+    Also fail one whose marker `follows` does not name exactly the codes whose advice it has followed.
+    """
+    following.followed.clear()
     yield
+    assert following.followed == {code for marker in item.iter_markers("follows") for code in marker.args}
     cluster = item.stash.get(CLUSTER, None)
     if cluster is None:
         return

@@ -134,17 +134,17 @@ def run(
     # `-v` shows each host's own text of a finding that hosts share. In a plan, it would add the files' contents too.
     verbose = {} if {"--plan", "-q"} & set(arguments) else {"PYTEST_ADDOPTS": "-v"}
     variables = environment() | verbose | dict(beside or {})
-    return _finish(lab, words, checkout, variables, reports, is_watched=is_watched)
+    return finish(lab, words, checkout, variables, reports, is_watched=is_watched)
 
 
 def run_installed(lab: Lab, venv: Path, directory: Path, *arguments: str) -> Done:
     """Run a virtual environment's `requorum ARGUMENTS -i INVENTORY` in a directory, with its default for reports."""
     words = [str(venv / "bin/requorum"), *arguments, "-i", str(lab.inventory_path)]
     variables = {name: value for name, value in environment().items() if name != "PYTHONPATH"}
-    return _finish(lab, words, directory, variables, directory / "reports")
+    return finish(lab, words, directory, variables, directory / "reports")
 
 
-def _finish(
+def finish(
     lab: Lab,
     words: list[str],
     directory: Path,
@@ -153,6 +153,7 @@ def _finish(
     *,
     is_watched: bool = True,
 ) -> Done:
+    """Run a command line to its end, under the lab's witness if it has one."""
     before, began = folders(lab, reports), time.monotonic()
     execute = partial(
         subprocess.run,

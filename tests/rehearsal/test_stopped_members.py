@@ -10,6 +10,7 @@ import pytest
 from lab import Lab
 from lab.parallel import in_parallel
 from lab.writer import Write
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import (
     LOST,
     empty,
@@ -201,3 +202,10 @@ def test_survivor_is_forced_after_a_start_that_has_not_helped(lab3: Lab) -> None
     done = run(lab3, "--survivor", "etcd-0.example.com", "--accept-loss")
     assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=["is your choice"])
     assert_cluster_complete(lab3, writes)
+
+
+@pytest.mark.follows("member-stopped", "data-permissions")
+def test_the_advice_of_a_check_starts_stopped_members(past3: Lab) -> None:
+    stop(past3, ["etcd-0", "etcd-1"])
+    past3.run("etcd-1", GIVE_TO_ROOT)
+    follow(past3, ask(past3, "check"), "member-stopped", "data-permissions")

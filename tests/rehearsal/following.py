@@ -1,0 +1,97 @@
+"""Do what a screen says, as an operator would, and see whether its problem is gone.
+
+Example:
+    @pytest.mark.follows("unit-masked")
+    def test_masked_unit(past3):
+        ...
+        follow(past3, ask(past3, "recover"), "unit-masked")
+"""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from subprocess import CompletedProcess
+
+from lab import Lab
+from lab.drawn.advice import Shell, find_advice, list_printed
+from lab.parallel import in_parallel
+from requorum.plugin.output.layout import flatten
+from tests.rehearsal import witnesses
+from tests.rehearsal.runbook_runs import PROJECT, Done, environment, finish, reports_of
+
+MOST_COMMANDS = 3
+"""A check may lead to a plan, that plan to one with a decision, and that to the recovery."""
+
+followed: set[str] = set()
+"""The codes whose advice the current test has followed. conftest.py compares them with the marker `follows`."""
+
+
+def ask(lab: Lab, verb: str, *arguments: str, inventory: Path | None = None) -> Done:
+    """Run `requorum VERB` for its short screen."""
+    return _run_requorum(lab, [verb, "-i", str(inventory or lab.inventory_path), *arguments])
+
+
+def follow(
+    lab: Lab, screen: Done, *codes: str, by_hand: Mapping[str, Callable[[], object]] | None = None, is_over: bool = True
+) -> Done:
+    """Follow a screen under the witness, assert that the problems with these codes are gone, and return the last run.
+
+    First comes the work in `by_hand`. Then every shell command that has a line of its own runs as printed, on all its
+    hosts at once. The screen's last command of Requorum follows, and then the one that this prints, up to the recovery.
+
+    Args:
+        by_hand: what the operator does without a command, by the words on the screen that ask for it.
+        is_over: the last run must succeed. Otherwise the advice only has to remove these problems.
+    """
+    for code in codes:
+        assert f"[{code}]" in screen.output, f"expected [{code}] in:\n{screen.output}"
+    for words in by_hand or {}:
+        assert flatten(words) in screen.flat, f"expected {words!r} in:\n{screen.output}"
+    witnesses.watch(lab, ["by hand"], partial(_act, lab, screen, list((by_hand or {}).values())))
+
+    last = screen
+    for _ in range(MOST_COMMANDS):
+        printed = list_printed(last.output)
+        assert printed, f"the screen has no command of Requorum:\n{last.output}"
+        words = shlex.split(printed[-1].partition("requorum ")[2])
+        last = _run_requorum(lab, words)
+        if words[0] != "plan" or last.exit != 0 or not list_printed(last.output):
+            break
+    assert last.exit == 0 or not is_over, last.output
+    afterwards = last.output
+    if screen.summary["mode"] == "checks" and words[0] != "check":  # A recovery does not look for everything.
+        afterwards = _run_requorum(lab, ["check", "-i", words[words.index("-i") + 1]]).output
+    for code in codes:
+        assert f"[{code}]" not in afterwards, f"[{code}] remains:\n{afterwards}"
+    followed.update(codes)
+    return last
+
+
+def _act(lab: Lab, screen: Done, by_hand: Sequence[Callable[[], object]]) -> CompletedProcess[str]:
+    for action in by_hand:
+        action()
+    for advice in find_advice(screen.output, ()):
+        if isinstance(advice, Shell) and not advice.is_in_sentence:
+            print(f"on {', '.join(advice.hosts) or 'every host'}: {advice.line}")
+            in_parallel(lambda host, line=advice.line: lab.run(host, line), advice.hosts or lab.hosts)
+    # The witness allows the pause that the screen has announced. Nothing claims yet that the cluster works.
+    return CompletedProcess([], 1, screen.output.replace("/report.html", ""))
+
+
+def _run_requorum(lab: Lab, words: Sequence[str]) -> Done:
+    """The lab answers the question, and keeps the reports of all runs in one place."""
+    added = {"--reports": str(reports_of(lab))} if words[0] in ("check", "plan", "recover", "abort") else {}
+    if words[0] in ("recover", "abort"):
+        added["--confirm"] = lab.record.spec.name
+    command = [sys.executable, "-m", "requorum", *words]
+    for option, value in added.items():
+        if option not in words:
+            command += [option, value]
+    done = finish(lab, command, lab.record.directory, environment() | {"PYTHONPATH": str(PROJECT)}, None)
+    print(f"$ requorum {shlex.join(words)}\n{done.output}")
+    assert "Traceback" not in done.output
+    return done
