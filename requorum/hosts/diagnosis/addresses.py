@@ -21,11 +21,11 @@ from requorum.etcd.config.values import split_urls
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.etcd.tls.certificates import is_address
-from requorum.hosts.diagnosis.hazards.other_process import is_other_etcd
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.diagnosis.preflight.certificates import kinds_to_renew
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.member_process import is_other_etcd
 from requorum.hosts.facts.network.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move, listens_at
 
 

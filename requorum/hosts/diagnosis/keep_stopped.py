@@ -8,8 +8,8 @@ from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
-from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.member_process import process_with_detached_files
 
 UNFENCED = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped", "abort-empty-host-can-start"})
 """The problems that `--fence` resolves. A run that continues fences these hosts anyway."""

@@ -7,12 +7,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from requorum.common.problems import Problem
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG
 from requorum.hosts.facts.marker import UNFORCE_REPAIR
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts import config_files
 from requorum.hosts.launchers.facts.service import MANAGER
 from requorum.hosts.operations import manual_force
@@ -111,7 +111,7 @@ class ManualForceRepair(Repair):
                     f"--force-new-cluster is enabled: {', '.join(places)}. "
                     "A start with it drops the other members, and Requorum cannot remove it there."
                 )
-                problems.append(Problem("forced-by-hand", name, summary, describe_edit(facts, {FORCE_FLAG: None})))
+                problems.append(Problem("forced-by-hand", name, summary, advise_edit(facts, {FORCE_FLAG: None})))
         return problems
 
     def is_past_no_return(self) -> bool:

@@ -14,13 +14,13 @@ from requorum.common.wording import command, lines
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, running_quota
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import HTTP_GET, list_metrics_urls
 from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.survey.leaderless import process_of
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.run.performance.facts import (
@@ -85,7 +85,7 @@ class HostMember(Member):
 
     def advise_on_quota(self, quota: int) -> str:
         if not self.facts.advisor.edits_settings:
-            return describe_edit(self.facts, {QUOTA: str(quota)})
+            return advise_edit(self.facts, {QUOTA: str(quota)})
         return lines(
             "This raises it, and restarts one member at a time:",
             command(invocation.plain("recovery", Decisions(quota=quota))),

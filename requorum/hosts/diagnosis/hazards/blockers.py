@@ -9,10 +9,11 @@ from requorum.common.problems import ETCD_GUIDE, Problem
 from requorum.common.wording import command, lines
 from requorum.etcd.config.values import split_urls
 from requorum.etcd.versions import release_of
-from requorum.hosts.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
+from requorum.hosts.diagnosis.hazards.other_process import find_other_processes, other_processes
 from requorum.hosts.diagnosis.preflight.authentication import denial
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.member_process import member_processes
 from requorum.hosts.facts.state.v2_api import MANUAL_V2_ADVICE
 from requorum.inventory import Inventory, match_host_name
 
@@ -146,7 +147,7 @@ def check_process_is_current(facts: HostFacts) -> list[Problem]:
     remedy = lines(
         "If the running process is right, put its values back and leave it running.",
         "If the files are right, restart etcd, on one host at a time:",
-        command(facts.advisor.apply_command(facts)),
+        command(facts.advisor.restart_command(facts)),
     )
     return [Problem("settings-not-applied", facts.name, summary, remedy)]
 

@@ -13,35 +13,15 @@ from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import RERUN, command, lines, rerun_with
-from requorum.hosts.diagnosis.hazards.other_process import member_processes
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
-
-
-def process_with_detached_files(facts: HostFacts) -> Process | None:
-    """Return the member's etcd process if it has files open that are not in its directories; otherwise None."""
-    for process in member_processes(facts):
-        if _has_deleted_files(process):
-            return process
-        if facts.machine.bound:
-            continue  # The container's data directory has another path on the host, which `hidden_data` reports.
-        for file in process.only_open:
-            # A WAL that was configured to be elsewhere must not be taken from etcd. `_unread_wals` reports it.
-            if file.is_database or not has_wal_elsewhere(facts, process):
-                return process
-    return None
-
-
-def _has_deleted_files(process: Process) -> bool:
-    return any(file.is_deleted for file in process.only_open)
-
-
-def has_wal_elsewhere(facts: HostFacts, process: Process) -> bool:
-    """Return whether a process was started with another WAL directory than the settings have now."""
-    if not process.has_arguments or process.config_file:
-        return False  # The process does not show its settings, and an unknown one is not the default.
-    return process.setting("wal-dir") != facts.conf.get("wal-dir")
+from requorum.hosts.facts.member_process import (
+    has_deleted_files,
+    has_wal_elsewhere,
+    member_processes,
+    process_with_detached_files,
+)
 
 
 def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:
@@ -59,7 +39,7 @@ def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:
         if facts.api.is_healthy and facts.cluster_id in sound_clusters:
             continue  # Another member of its quorum has the same keys on disk.
         process = process_with_detached_files(facts)
-        if process and _has_deleted_files(process):  # A directory that was only moved still has its snapshots.
+        if process and has_deleted_files(process):  # A directory that was only moved still has its snapshots.
             problems.append(Problem("data-dir-deleted", facts.name, summary, remedy, accept, Evidence.MISSING_DATA))
     return problems
 

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import lines
-from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.inventory import Inventory
 
 

@@ -16,11 +16,11 @@ from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.etcd.config.values import UNLIMITED_QUOTA, parse_quota
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.bump import bump_stage
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.remote.probes.space import SEGMENT
 
 QUOTA = "quota-backend-bytes"
@@ -110,7 +110,7 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
 
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
     if not facts.advisor.edits_settings:
-        return describe_edit(facts, {QUOTA: str(quota)})
+        return advise_edit(facts, {QUOTA: str(quota)})
     conf = facts.conf
     start = "Raise the quota on this host. Do not restart etcd."
     if has_quota_flag(facts):

@@ -20,8 +20,7 @@ from requorum.etcd.tls.certificates import trust_mismatch
 from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.hosts.diagnosis.bump import can_bump
-from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
-from requorum.hosts.diagnosis.manual_edits import describe_edit
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.hosts.diagnosis.preflight.clocks import clock_advice
 from requorum.hosts.diagnosis.preflight.requirements import (
@@ -41,6 +40,8 @@ from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.bump import has_bump_copy
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG, Process
+from requorum.hosts.facts.member_process import has_wal_elsewhere
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts.discovery_errors import advise_commands
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.offline import advise_by_hand
@@ -226,7 +227,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
         if facts.forced:
             remedy += f"\nThen restart etcd:\n  {facts.advisor.restart_command(facts)}"
         if not facts.advisor.edits_settings:
-            remedy = describe_edit(facts, {FORCE_FLAG: None})
+            remedy = advise_edit(facts, {FORCE_FLAG: None})
         return [Problem("forced-by-hand", facts.name, summary, remedy)]
     if not will_start:
         return []  # A flag that is set to false matters only where Requorum has to force.
@@ -239,7 +240,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
                 facts.name,
                 f"--{FORCE_FLAG} is on etcd's command line, set to false. "
                 "etcd would ignore the variable with which Requorum forces a new cluster, or refuse to start.",
-                facts.advisor.flag_removal_advice(facts, FORCE_FLAG),
+                advise_edit(facts, {FORCE_FLAG: None}),
             )
         ]
     return []

@@ -326,6 +326,5 @@ def would_restart_unchanged(facts: HostFacts) -> bool:
 
 def _advise_restart(facts: HostFacts) -> str:
     """Advise a restart that does not wait for a quorum, as `systemctl restart` alone would."""
-    advisor = facts.advisor
-    restart = advisor.apply_command(facts) if advisor.has_own_unit else advisor.restart_command(facts)
+    restart = facts.advisor.restart_command(facts)
     return lines("Restart one member at a time, and rerun after each:", command(restart))

@@ -11,12 +11,12 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.tls.certificates import is_address
 from requorum.etcd.versions import release_of, shown
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_other_data
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.preflight.clocks import clock_of
 from requorum.hosts.diagnosis.preflight.space import check_not_full
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import listens_at
+from requorum.hosts.launchers.advice import advise_edit
 
 GONE = "its data is gone"
 _ACCEPTS_NEWER = "next-cluster-version-compatible"
@@ -177,7 +177,7 @@ def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     setting = conf.settings.get("initial-advertise-peer-urls")
     remedy = f"Correct {conf.locate('initial-advertise-peer-urls')}."
     if not facts.advisor.edits_settings:
-        remedy = describe_edit(facts, {"initial-advertise-peer-urls": ",".join(own.peer_urls)})
+        remedy = advise_edit(facts, {"initial-advertise-peer-urls": ",".join(own.peer_urls)})
     return Problem(
         "peer-url-mismatch",
         facts.name,

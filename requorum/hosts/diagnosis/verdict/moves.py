@@ -13,13 +13,13 @@ from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.config.values import split_urls
 from requorum.etcd.tls.certificates import PAIRS
 from requorum.hosts.diagnosis.addresses import hosts_in, is_anywhere, missing_listen_addresses
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
 from requorum.hosts.diagnosis.preflight.start_failures import check_peer_listener, check_peer_urls
 from requorum.hosts.diagnosis.verdict.members import Hosts, Outage, Quorum
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import ADDRESS_SETTINGS, Move
+from requorum.hosts.launchers.advice import advise_edit
 
 
 class _MovedHost(NamedTuple):
@@ -177,7 +177,7 @@ def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
         summary = f"Its new address cannot be written into its settings: {error}"
         remedy = lines("Set these values:", *values, RERUN)
         if not facts.advisor.edits_settings:
-            remedy = describe_edit(facts, move.settings)
+            remedy = advise_edit(facts, move.settings)
         if facts.conf.launch and any(port.address in move.old for port in facts.conf.launch.ports):
             remedy = lines(f"The container must also publish its ports on {move.new}.", remedy)
         return [Problem("address-not-editable", facts.name, summary, remedy)]

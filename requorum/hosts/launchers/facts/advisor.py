@@ -59,6 +59,8 @@ class RuntimeAdvisor(Protocol[Facts]):
     """Requorum can change etcd's settings. Otherwise etcd always starts with its own, and only its data is changed."""
     restarts_on_edit: ClassVar[bool] = False
     """An edit of the settings restarts a running etcd."""
+    keeps_old_settings: ClassVar[bool] = False
+    """An edit takes a new container, so it cannot be applied to a running etcd without a restart."""
     forces_by_flag: ClassVar[bool] = False
     """Requorum's own forced start has `--force-new-cluster` on the command line."""
     forced_start_note: ClassVar[str] = ""
@@ -141,19 +143,17 @@ class RuntimeAdvisor(Protocol[Facts]):
         """Return the command that stops etcd and keeps it stopped across reboots."""
 
     def restart_command(self, facts: Facts) -> str:
-        """Return the command that restarts a running etcd."""
+        """Return the command that restarts etcd with its present settings. It never waits for a lost quorum."""
 
-    def apply_command(self, facts: Facts) -> str:
-        """Return the command that restarts etcd with edited settings, without waiting for a quorum."""
+    def reload_command(self, facts: Facts) -> str:
+        """Return the command that makes the next start use an edited definition; empty if it does so anyway."""
+        return ""
 
     def definition_command(self, facts: Facts) -> str:
         """Return the command that shows how etcd is started."""
 
     def log_command(self, facts: Facts) -> str:
         """Return the command that shows etcd's service log."""
-
-    def flag_removal_advice(self, facts: Facts, flag: str) -> str:
-        """Return how to remove a flag, given without dashes, from etcd's command line."""
 
     def force_path(self, facts: Facts) -> str:
         """Return the file through which Requorum enables `--force-new-cluster`."""

@@ -91,9 +91,6 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
     def volume_problems(self, facts: HostFacts) -> list[Problem]:
         return check_data_on_host(facts)
 
-    def apply_command(self, facts: HostFacts) -> str:
-        return f"systemctl daemon-reload && systemctl restart --no-block {facts.unit.runtime.short}"
-
     def definition_command(self, facts: HostFacts) -> str:
         return f"systemctl cat {facts.unit.runtime.short}"
 
@@ -131,6 +128,12 @@ def format_steps(steps: Sequence[ManualStep]) -> str:
     """Return the reasons, then the commands on one line, joined by `&&` so that a failure stops the rest."""
     reasons = " ".join(dict.fromkeys(step.reason for step in steps if step.reason))
     return f"{reasons} Run:\n  {' && '.join(step.command for step in steps)}".lstrip()
+
+
+def restart_unit_command(facts: HostFacts) -> str:
+    """Return the command that restarts etcd's own unit. Without a quorum, systemd would wait for etcd in vain."""
+    option = "" if facts.api.is_healthy else "--no-block "
+    return f"systemctl daemon-reload && systemctl restart {option}{facts.unit.runtime.short}"
 
 
 def check_unit_loaded(facts: HostFacts) -> list[Problem]:

@@ -82,14 +82,6 @@ class Container(UnitRuntime):
         generated = facts.unit.fragment if _quadlet(facts) else None
         return tuple(path for path in super().definition_files(facts) if path != generated)
 
-    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        if not (path := _quadlet(facts)):
-            return super().flag_removal_advice(facts, flag)
-        return (
-            f"Remove --{flag} from Exec= in {path} or its drop-ins, whatever its value. Then run:\n"
-            f"  {self.apply_command(facts)}"
-        )
-
     def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
         """Set the variable in etcd.conf if Docker passes it on from there; otherwise extend the command under /run.
 

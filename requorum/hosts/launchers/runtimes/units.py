@@ -36,6 +36,7 @@ from requorum.hosts.launchers.runtimes.base import (
     check_no_conflicts,
     check_unit_enabled,
     kill_if_hung,
+    restart_unit_command,
 )
 from requorum.run.change import Change
 
@@ -146,17 +147,13 @@ class UnitRuntime(Runtime):
         return " && ".join((command, *map(_stop_command, self.stray_processes(facts))))
 
     def restart_command(self, facts: HostFacts) -> str:
-        return f"systemctl restart {facts.unit.runtime.short}"
+        return restart_unit_command(facts)
 
     def log_command(self, facts: HostFacts) -> str:
         return f"journalctl -u {facts.unit.runtime.short}"
 
-    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        return (
-            f"Remove --{flag} from the unit, whatever its value. This shows the unit's files:\n"
-            f"  {self.definition_command(facts)}\n"
-            f"Then run:\n  {self.apply_command(facts)}"
-        )
+    def reload_command(self, facts: HostFacts) -> str:
+        return "systemctl daemon-reload"
 
 
 def _stop_command(stray: Process) -> str:

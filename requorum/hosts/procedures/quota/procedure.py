@@ -17,7 +17,6 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
     check_quota,
@@ -31,6 +30,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.quota import operations, rules
 from requorum.hosts.procedures.quota.facts import (
@@ -290,7 +290,7 @@ class RaiseQuota(Repair):
             if reason := self._why_not_editable(facts):
                 remedy = f"Set {QUOTA} to {self.quota} on that host by hand. Do not restart etcd. Then rerun."
                 if not facts.advisor.edits_settings:
-                    remedy = describe_edit(facts, {QUOTA: str(self.quota)})
+                    remedy = advise_edit(facts, {QUOTA: str(self.quota)})
                 yield Problem("quota-not-editable", facts.name, f"Its quota cannot be edited: {reason}", remedy)
         yield from _check_unshrunk_database(self.run)
 

@@ -10,11 +10,11 @@ from requorum.common.text import size as readable
 from requorum.common.wording import lines, rerun_with
 from requorum.etcd.alarms import has_room, suggest_quota
 from requorum.etcd.storage.usage import Usage
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_edit
 
 
 def effective_quota(facts: HostFacts) -> int:
@@ -71,7 +71,7 @@ def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
 
 def _ask_for_quota(facts: HostFacts, size: int) -> tuple[str, Decisions]:
     if not facts.advisor.edits_settings:
-        edit = describe_edit(facts, {QUOTA: str(suggest_quota(size))})
+        edit = advise_edit(facts, {QUOTA: str(suggest_quota(size))})
         return lines("Every member needs a higher quota. Begin with this one.", edit), Decisions()
     decision = Decisions(quota=suggest_quota(size))
     return f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", decision

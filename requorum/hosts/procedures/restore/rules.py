@@ -24,7 +24,6 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.hosts.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes, undecided_hosts
 from requorum.hosts.diagnosis.hazards.retired_hosts import list_leftovers, list_newer_copies
 from requorum.hosts.diagnosis.lineage import host_of
@@ -38,6 +37,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.diagnosis.wording import acceptance, names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH
+from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.hosts.facts.without_member import describe_lost
 from requorum.inventory import Inventory
 from requorum.run.loss import Loss

@@ -11,10 +11,11 @@ import pytest
 from requorum.common import bundle
 from requorum.etcd.config.model import Setting
 from requorum.hosts.diagnosis.addresses import new_settings
-from requorum.hosts.diagnosis.hazards.other_process import is_other_etcd
 from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_no_missing_initial_members
-from requorum.hosts.diagnosis.manual_edits import describe_edit, unchanged_settings_tasks
+from requorum.hosts.diagnosis.manual_edits import unchanged_settings_tasks
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.member_process import is_other_etcd
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher
 from tests.unit.builders import emptied, healthy, leaderless, members, name, names, peer, process, stopped
 from tests.unit.hosts.diagnosis import moved_members as addresses
@@ -84,14 +85,14 @@ def test_a_new_address_is_refused_until_the_urls_are_edited() -> None:
 
 @pytest.mark.parametrize(("facts", "last"), [(healthy(0), ["start"]), (emptied(0), [])], ids=["serving", "emptied"])
 def test_the_old_container_is_kept_and_only_a_serving_member_starts(facts: HostFacts, last: list[str]) -> None:
-    advice = describe_edit(observed(facts), UNFORCE)
+    advice = advise_edit(observed(facts), UNFORCE)
     assert "docker create --name etcd-new --volumes-from etcd" in advice
     assert paste(advice, "docker() { echo $1; }") == ["inspect", "update", "stop", "rename", "rename", *last]
     assert paste(advice, "docker() { echo $1; [[ $* != *etcd-new* ]]; }") == ["inspect"]
 
 
 def test_supervisord_reads_the_edit_behind_a_fence(tmp_path: Path) -> None:
-    advice = describe_edit(observed(emptied(0), SUPERVISORD, data_dir=str(tmp_path)), UNFORCE)
+    advice = advise_edit(observed(emptied(0), SUPERVISORD, data_dir=str(tmp_path)), UNFORCE)
     assert paste(advice, f"supervisorctl() {{ echo $* $(ls {tmp_path}); }}") == ["update etcd proxy", "stop etcd proxy"]
     assert not list(tmp_path.iterdir())
     assert 'settings: {force-new-cluster: "false"}' in advice
@@ -153,17 +154,17 @@ def test_another_program_of_the_supervisor_is_not_the_member() -> None:
 
 def test_a_start_command_that_has_the_flag_is_not_offered() -> None:
     launcher = Launcher("commands", "the inventory's start command", "etcd --force-new-cluster", "pkill etcd")
-    assert launcher.start not in describe_edit(observed(healthy(0), launcher), UNFORCE)
+    assert launcher.start not in advise_edit(observed(healthy(0), launcher), UNFORCE)
 
 
 @pytest.mark.parametrize("reuses", [True, False])
 def test_a_unit_needs_a_new_container_only_if_it_attaches_to_one(reuses: bool) -> None:
     launcher = replace(DOCKER, kind="unit", unit="etcd.service", reuses_container=reuses)
-    assert ("docker create" in describe_edit(observed(healthy(0), launcher), UNFORCE)) is reuses
+    assert ("docker create" in advise_edit(observed(healthy(0), launcher), UNFORCE)) is reuses
 
 
 def test_an_older_podman_gets_an_alternative_to_update() -> None:
-    advice = describe_edit(observed(stopped(0), replace(DOCKER, engine="podman")), UNFORCE)
+    advice = advise_edit(observed(stopped(0), replace(DOCKER, engine="podman")), UNFORCE)
     assert "needs Podman 5.1" in advice
     assert "podman rm etcd-old-" in advice
-    assert "Podman" not in describe_edit(observed(stopped(0)), UNFORCE)
+    assert "Podman" not in advise_edit(observed(stopped(0)), UNFORCE)

@@ -55,6 +55,7 @@ class Compose(Runtime):
     name = "compose"
     env_dialect = Dialect.DOCKER
     has_own_unit = False
+    keeps_old_settings = True
 
     def stop(self, facts: HostFacts) -> list[ScriptChange]:
         container = facts.unit.runtime.container
@@ -163,18 +164,14 @@ class Compose(Runtime):
     def restart_command(self, facts: HostFacts) -> str:
         return _command(facts, _UP)
 
-    def apply_command(self, facts: HostFacts) -> str:
-        return _command(facts, _UP)
+    def reload_command(self, facts: HostFacts) -> str:
+        return _command(facts, "up --no-start --no-deps --force-recreate")
 
     def definition_command(self, facts: HostFacts) -> str:
         return _command(facts, "config")
 
     def log_command(self, facts: HostFacts) -> str:
         return f"docker logs --tail 50 {shlex.quote(facts.unit.runtime.container)}"
-
-    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        files = " or ".join(_source(facts).project.files)
-        return f"Remove --{flag} from {files}, whatever its value. Then run:\n  {_command(facts, _UP)}"
 
     def force_path(self, facts: HostFacts) -> str:
         return FORCE

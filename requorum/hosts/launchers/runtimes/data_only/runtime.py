@@ -13,13 +13,19 @@ from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.data_dir import CreateDataDir
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.changes.service import EnableEtcd
-from requorum.hosts.diagnosis.manual_edits import describe_edit
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.advisor import ManualStep, ProgramAdvice
 from requorum.hosts.launchers.facts.observed import RECORD, START_OUTPUT, Launcher, ObservedSource
 from requorum.hosts.launchers.facts.offline import advise_salvage
-from requorum.hosts.launchers.runtimes.base import Runtime, check_unit_enabled, format_steps, kill_if_hung, numeric_user
+from requorum.hosts.launchers.runtimes.base import (
+    Runtime,
+    check_unit_enabled,
+    format_steps,
+    kill_if_hung,
+    numeric_user,
+    restart_unit_command,
+)
 from requorum.hosts.launchers.runtimes.data_only.changes import (
     PlaceFence,
     RemoveFence,
@@ -140,6 +146,8 @@ class DataOnly(Runtime):
 
     def restart_command(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)
+        if launcher.kind == "unit":
+            return restart_unit_command(facts)
         if launcher.kind == "container":  # Unlike a stop, this keeps a container that has --rm.
             return f"{launcher.engine} restart {shlex.quote(facts.unit.runtime.container)}"
         # The old process needs time to release its ports, and the new one must outlast the terminal.
@@ -149,11 +157,6 @@ class DataOnly(Runtime):
             directory = shlex.quote(facts.variables.get("etcd_directory", "/"))
             start = f"(cd {directory} && setsid bash -c {shlex.quote(start)} < /dev/null >> {START_OUTPUT} 2>&1 &)"
         return f"{launcher.stop}; {' && '.join([*waits, start])}"
-
-    def apply_command(self, facts: HostFacts) -> str:
-        if _launcher(facts).kind == "unit":
-            return super().apply_command(facts)
-        return self.restart_command(facts)
 
     def definition_command(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)
@@ -168,9 +171,6 @@ class DataOnly(Runtime):
         if launcher.engine:
             return f"{launcher.engine} logs --tail 50 {shlex.quote(facts.unit.runtime.container)}"
         return f"journalctl -u {shlex.quote(launcher.unit)}" if launcher.unit else f"tail -n 50 {START_OUTPUT}"
-
-    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        return describe_edit(facts, {flag: None})
 
     def force_path(self, facts: HostFacts) -> str:
         return ""

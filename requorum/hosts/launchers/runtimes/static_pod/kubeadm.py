@@ -129,12 +129,6 @@ class KubeadmPod(StaticPod):
     def log_command(self, facts: HostFacts) -> str:
         return KUBEADM_LOG_COMMAND
 
-    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        return (
-            f"Remove --{flag} from {facts.unit.runtime.manifest}, whatever its value. "
-            f"Leave no copy in {KUBEADM.directory}: the kubelet runs every file there."
-        )
-
     def force_path(self, facts: HostFacts) -> str:
         return facts.unit.runtime.manifest
 

@@ -140,9 +140,5 @@ class StaticPod(Runtime):
     def log_command(self, facts: HostFacts) -> str:
         return "master-logs etcd etcd"
 
-    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        manifest = facts.unit.runtime.manifest
-        return f"Remove --{flag} from {manifest}, whatever its value. The node service then restarts the pod."
-
     def force_path(self, facts: HostFacts) -> str:
         return facts.conf.path
