@@ -31,7 +31,7 @@ _LOG_COMMANDS = {
     "kubeadm": "ls -tr /var/log/pods/kube-system_etcd-*/etcd/*.log | xargs -r cat",
 }
 """By topology. Any other has a unit."""
-_OVERLOAD = {"slow", "disk-slow", "clock-skew", "timeouts"}
+_OVERLOAD = {"slow", "disk-slow", "clock-skew", "timeouts", "health-failed"}
 """On a busy machine, etcd gives these warnings whatever the test has done."""
 _REFUSALS = {
     "certificate-expired",

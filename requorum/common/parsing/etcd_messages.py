@@ -37,7 +37,18 @@ READ_ONLY = ("read-only file system",)
 NO_MEMORY = ("allocate memory", "out of memory")
 NO_FILES = ("too many open files",)
 LOCKED = ("already locked",)
-NOT_DAMAGE = (*NO_ACCESS, *READ_ONLY, *NO_FILES, *NO_MEMORY, *LOCKED, "no space left", "quota exceeded", "downgrade")
+_WRONG_RELEASE = ("downgrade", '" is not supported')
+"""From 3.6 on, etcd refuses the data of a newer release with `version "3.7.0" is not supported`."""
+NOT_DAMAGE = (
+    *NO_ACCESS,
+    *READ_ONLY,
+    *NO_FILES,
+    *NO_MEMORY,
+    *LOCKED,
+    *_WRONG_RELEASE,
+    "no space left",
+    "quota exceeded",
+)
 """An error with one of these is not blamed on the data, even if it is too vague for `explain` to name a cause."""
 BAD_FLAGS = ("failed to verify flags", "error verifying flags", "flag provided but not defined")
 

@@ -32,6 +32,7 @@ REMEDIES = {
         "Use the token and the certificates from the time of this data. Copy any file that the message names before "
         "you touch it."
     ),
+    "token-wrong": "Compare its token with the file server/token in the data directory of a working server.",
 }
 """What to do about each situation of `explain`, whose own advice is for someone who has not run a plan yet.
 

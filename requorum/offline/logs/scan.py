@@ -13,11 +13,15 @@ import string
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
+from enum import IntEnum
 from functools import cache, lru_cache
 from itertools import count, groupby
 
 from requorum.offline.logs.quoting import quote_line
 from requorum.offline.logs.situations import (
+    AFTER_PANIC,
+    ALARM_DETECTED,
+    ALARM_LOGGED,
     API_SERVER_PORT,
     HARMLESS,
     LATE_REPORTS,
@@ -67,6 +71,17 @@ class Finding:
     """The log that shows it, if several were read."""
 
 
+class _Alarm(IntEnum):
+    """How a log has shown an alarm, which decides what can end it."""
+
+    REPEATED = 0
+    """Only by refused requests and failed health checks. It is past once those have stopped."""
+    DETECTED = 1
+    """By its cause, after which the log may be silent. It lasts until it is repaired."""
+    LOGGED = 2
+    """By a release that also logs its end. It lasts until then."""
+
+
 @dataclass(frozen=True)
 class _Meaning:
     """What one line says."""
@@ -76,7 +91,9 @@ class _Meaning:
     phrase: str
     """The phrase by which the line shows that."""
     ends: frozenset[int]
+    repairs: frozenset[int]
     is_working: bool
+    alarm: _Alarm = _Alarm.REPEATED
 
 
 @dataclass
@@ -89,6 +106,7 @@ class _Tally:
     """The last lines that show it, and that no later line has ended."""
     ending: bytes = b""
     """The last line that has ended it."""
+    alarm: _Alarm = _Alarm.REPEATED
 
 
 def scan(blocks: Iterable[bytes]) -> list[Finding]:
@@ -100,12 +118,12 @@ def scan(blocks: Iterable[bytes]) -> list[Finding]:
         if len(first_lines) < 2 and text.strip():
             first_lines += text.strip().split(b"\n", 1)
         working_line = _count_lines(text, tallies) or working_line
-    _escalate_elections(tallies)
+    _escalate_elections(tallies, working_line)
     findings = []
     for tally in tallies:
         if tally.count:
             has_ended = not _is_current(tally, working_line, is_one_line=len(first_lines) == 1)
-            findings.append(Finding(tally.situation, tally.count, _quote(tally.line, tally.phrase), has_ended))
+            findings.append(Finding(tally.situation, tally.count, _quote_tally(tally), has_ended))
     return findings
 
 
@@ -113,7 +131,7 @@ def _is_current(tally: _Tally, working_line: bytes, *, is_one_line: bool) -> boo
     """Return whether a situation lasts at the end of the log. `working_line` is the last one of a cluster at work."""
     if tally.situation.repeats == HARMLESS:
         return is_one_line
-    if not tally.situation.repeats or not working_line:
+    if not tally.situation.repeats or not working_line or tally.alarm is not _Alarm.REPEATED:
         return bool(tally.recent)
     recent = [line for line in tally.recent if not _is_late_report(line, tally.ending)]
     if len(recent) < tally.situation.repeats:
@@ -131,13 +149,15 @@ def _is_late_report(line: bytes, ending: bytes) -> bool:
     return False
 
 
-def _escalate_elections(tallies: list[_Tally]) -> None:
-    """Count elections as the lack of a leader if one has followed another without a result."""
+def _escalate_elections(tallies: list[_Tally], working_line: bytes) -> None:
+    """Count elections without a result as the lack of a leader, if they repeat or if a peer is unreachable."""
     by_name = {tally.situation.name: tally for tally in tallies}
     elections = by_name["election"]
     no_leader = by_name["no-leader"]
     attempts = [line for line in elections.recent if _words_of(NEW_ELECTION) in _reduce_to_words(line)]
-    if len(attempts) > 1:
+    # A majority elects a leader within milliseconds, whereas the next attempt may be many seconds away.
+    lacks_peer = _is_current(by_name["peer-unreachable"], working_line, is_one_line=False)
+    if len(attempts) > 1 or (attempts and lacks_peer):
         no_leader.count += elections.count
         no_leader.recent.extend(attempts)
         no_leader.line = attempts[-1]
@@ -176,13 +196,17 @@ def _count_lines(text: bytes, tallies: list[_Tally]) -> bytes:
         phrases = phrases_by_line[position]
         meaning = _interpret(frozenset(phrases.split(b",")))
         rank_of[phrases] = meaning.rank
-        for rank in meaning.ends:
+        repaired = {rank for rank in meaning.repairs if tallies[rank].alarm is not _Alarm.LOGGED}
+        for rank in meaning.ends | repaired:
             ended_at[rank] = position
+            tallies[rank].alarm = _Alarm.REPEATED
         if meaning.is_working:
             working_line = lines[position]
         if meaning.rank != _NO_RANK:
-            tallies[meaning.rank].line = lines[position]
-            tallies[meaning.rank].phrase = meaning.phrase
+            tally = tallies[meaning.rank]
+            tally.line = lines[position]
+            tally.phrase = meaning.phrase
+            tally.alarm = max(tally.alarm, meaning.alarm)
 
     ranks = bytes(map(rank_of.__getitem__, phrases_by_line))
     for rank, tally in enumerate(tallies):
@@ -215,6 +239,7 @@ def _reduce_to_words(text: bytes) -> bytes:
     for pattern in _NOT_MESSAGES:
         text = pattern.sub(b" ", text)
     text = text.replace(API_SERVER_PORT.encode(), b" apiserverport ")
+    text = text.replace(b" C | ", b" level=fatal ")  # Up to 3.4, that is how etcd marks a fatal error.
     for label in _labels():
         text = text.replace(label, label + b"colon ")
     text = text.translate(_LOWER_CASE_OR_SPACE, _DROPPED)
@@ -240,9 +265,9 @@ def _words_of_sign(sign: Sign) -> frozenset[bytes]:
 
 
 def _list_phrases() -> set[str]:
-    signs: list[Sign] = [*ROUTINE, *WORKING]
+    signs: list[Sign] = [*ROUTINE, *WORKING, *ALARM_LOGGED, *ALARM_DETECTED]
     for situation in SITUATIONS:
-        signs += [*situation.signs, *situation.overriding, *situation.ended_by]
+        signs += [*situation.signs, *situation.overriding, *situation.ended_by, *situation.repaired_by]
     return {phrase for sign in signs for phrase in _phrases_of(sign)}
 
 
@@ -297,14 +322,14 @@ def _phrases_within(longest: bytes) -> list[bytes]:
     return [phrase for phrase in _all_phrases() if longest.startswith(phrase)]
 
 
-@cache
-def _endings_with(phrase: bytes) -> list[_Rule]:
-    rules = []
-    for rank, situation in enumerate(SITUATIONS):
-        for phrases in map(_words_of_sign, situation.ended_by):
-            if phrase in phrases:
-                rules.append(_Rule(rank, phrases, ""))
-    return rules
+def _has_sign(phrases: set[bytes], signs: Iterable[Sign]) -> bool:
+    return any(map(phrases.issuperset, map(_words_of_sign, signs)))
+
+
+def _classify_alarm(phrases: set[bytes]) -> _Alarm:
+    if _has_sign(phrases, ALARM_LOGGED):
+        return _Alarm.LOGGED
+    return _Alarm.DETECTED if _has_sign(phrases, ALARM_DETECTED) else _Alarm.REPEATED
 
 
 @lru_cache(maxsize=4096)
@@ -315,13 +340,13 @@ def _interpret(longest_phrases: frozenset[bytes]) -> _Meaning:
     for longest in longest_phrases:
         present.update(_phrases_within(longest))
         rules += _rules_with(longest)
-    ends = frozenset(rule.rank for phrase in present for rule in _endings_with(phrase) if rule.phrases <= present)
-    is_working = not present.isdisjoint(_words_of_sign(WORKING))
+    ends = frozenset(rank for rank, situation in enumerate(SITUATIONS) if _has_sign(present, situation.ended_by))
+    repairs = frozenset(rank for rank, situation in enumerate(SITUATIONS) if _has_sign(present, situation.repaired_by))
     fitting = [rule for rule in rules if rule.phrases <= present]
-    if fitting and not any(map(present.issuperset, map(_words_of_sign, ROUTINE))):
+    if fitting and not _has_sign(present, ROUTINE):
         best = min(fitting, key=lambda rule: (not rule.is_overriding, rule.rank, rule.quoted))
-        return _Meaning(best.rank, best.quoted, ends, is_working=False)
-    return _Meaning(_NO_RANK, "", ends, is_working)
+        return _Meaning(best.rank, best.quoted, ends, repairs, is_working=False, alarm=_classify_alarm(present))
+    return _Meaning(_NO_RANK, "", ends, repairs, _has_sign(present, WORKING))
 
 
 def _unwrap_docker_record(line: bytes) -> bytes:
@@ -334,6 +359,17 @@ def _unwrap_docker_record(line: bytes) -> bytes:
     except ValueError:
         return line
     return printed.encode(errors="replace")
+
+
+def _quote_tally(tally: _Tally) -> str:
+    """Return the last line that shows a situation. For an unknown error, return the last one that has its message."""
+    if tally.situation.name != "crash":
+        return _quote(tally.line, tally.phrase)
+    for line in reversed(tally.recent):
+        words = _reduce_to_words(line)
+        if not any(_words_of(phrase) in words for phrase in AFTER_PANIC):
+            return _quote(line, "")
+    return _quote(tally.line, "")
 
 
 def _quote(line: bytes, phrase: str) -> str:

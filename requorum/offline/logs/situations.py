@@ -22,7 +22,11 @@ PLAN = "requorum plan -i prod.yaml"
 CHECK = "requorum check -i prod.yaml"
 RECOVER = "requorum recover -i prod.yaml"
 
-_READY = ("ready to serve client requests", "data store connection OK", "Connection to etcd is ready")
+_K3S_HAS_ETCD = ("data store connection OK", "Connection to etcd is ready", "ETCD server is now running")
+_K3S_UP = ("k3s is up and running", "rke2 is up and running")
+_K3S_STARTED = (*_K3S_HAS_ETCD, *_K3S_UP)
+"""k3s runs a temporary etcd before it checks its token, so etcd's own lines do not show that k3s has started."""
+_READY = (messages.READY, *_K3S_HAS_ETCD)
 _LOADED = (*_READY, "now serving peer/client/metrics", "starting server... [version")
 """etcd has accepted its settings and read its data, but may lack quorum."""
 _RECONNECTED = (*_READY, "no action. I am", "reconnected to etcd")
@@ -55,6 +59,12 @@ _PEER_PROBES = ("prober detected unhealthy status", "health check for peer")
 LATE_REPORTS = {**dict.fromkeys(_PEER_PROBES, 6), "does not match any of DNSNames": 30}
 """How many seconds after the event etcd may log each phrase. It reports its last probe, and waits for name lookups."""
 NEW_ELECTION = "is starting a new election"
+ALARM_LOGGED = ("alarm raised", "raised by peer")
+"""Only etcd up to 3.5 logs that an alarm is raised, and it also logs when that is disarmed. Later releases log neither."""
+ALARM_DETECTED = ("exceeded backend quota", "hash mismatch", "found different hash values")
+"""etcd may log these only once, however long the alarm lasts."""
+AFTER_PANIC = ("execute job failed", "SIGSEGV")
+"""The phrases of lines that follow the one with a panic's message."""
 API_SERVER_PORT = ":6443: "
 """The only number that counts as a word. A failed connection to this port was not meant for etcd."""
 HARMLESS = sys.maxsize
@@ -75,6 +85,8 @@ class Situation:
     command: str = PLAN
     ended_by: tuple[Sign, ...] = _READY
     """The signs that it has passed. A healthy start goes through some of these situations."""
+    repaired_by: tuple[Sign, ...] = ()
+    """For an alarm, the signs of its repair. They end it if this release of etcd does not log that it is disarmed."""
     repeats: int = 0
     """If its messages repeat for as long as it lasts, how many recent lines make it current. Otherwise 0."""
     overriding: tuple[Sign, ...] = ()
@@ -94,6 +106,7 @@ ROUTINE: tuple[Sign, ...] = (
     ("compaction:<revision", "has been compacted"),  # Two compactors have chosen the same revision.
     ("failed to lock file", "already locked"),  # The purge has reached a WAL segment that is still in use.
     "alarm disarmed",
+    "disarmed successfully",  # k3s does that when it starts.
     "OOMKilled: false",
     ("currently unable to handle the request", "metrics.k8s.io"),  # Only an add-on of the API server is down.
     # The API server dials every endpoint, and cancels the connections that it does not need.
@@ -156,13 +169,15 @@ SITUATIONS = (
     ),
     Situation(
         "out-of-memory", "etcd lacks memory", ("out of memory",),
-        "Raise the memory limit of etcd's unit or container, or free memory on the host.",
+        "Free memory on the host, or raise the memory limit of etcd's unit or container. A new limit can restart etcd, so "
+        "change one member at a time, and begin with those that are down.",
         _FAILS, (*messages.NO_MEMORY, "OOMKilled", "oom-kill", "OOM killer", "failed to reserve page summary memory"),
         ended_by=_LOADED,
     ),
     Situation(
         "open-files", "etcd lacks file descriptors", ("too many open files",),
-        "Clients may hold too many connections. Find those clients, or raise etcd's limit on open files.",
+        "Look for clients that hold many connections. A higher limit on open files needs a restart of etcd, so change "
+        "one member at a time.",
         _NOT_SERVING, (*messages.NO_FILES, "of file descriptors are used", "of the file descriptor limit is used"),
         repeats=1,
     ),
@@ -190,11 +205,12 @@ SITUATIONS = (
     ),
     Situation(
         "quota-full", "The database has reached its quota", ("database space exceeded", "NOSPACE"),
-        "etcd refuses writes until its NOSPACE alarm is disarmed. The plan shows how Requorum would back up, compact "
-        "and defragment the database, and then disarm the alarm.",
+        "etcd refuses writes until its NOSPACE alarm is disarmed, which it does not log from 3.6 on. The plan shows "
+        "whether the alarm is still raised, and how Requorum would make room and disarm it.",
         "repairs.md#a-full-quota-nospace",
         ("database space exceeded", "NOSPACE", "etcdserver: no space", "exceeded backend quota"),
-        ended_by=(("alarm disarmed", "NOSPACE"), *_NEW_DATA),
+        ended_by=(("alarm disarmed", "NOSPACE"), "NOSPACE disarmed successfully", *_NEW_DATA),
+        repaired_by=("finished defragmenting directory",), repeats=1,
     ),
     Situation(
         "snapshot-damaged", "A backup fails its checksum", ("snapshot missing hash",),
@@ -262,6 +278,7 @@ SITUATIONS = (
             "found different hash values", "mismatched hashes", "same compact revision then hashes must match",
         ),
         ended_by=(("alarm disarmed", "CORRUPT"), "initial corruption checking passed", *_NEW_DATA),
+        repaired_by=(*_PEER_REMOVED, "successfully checked hash on whole cluster"), repeats=1,
     ),
     Situation(
         "cluster-id-mismatch", "Members belong to different clusters", ("cluster ID mismatch",),
@@ -308,23 +325,53 @@ SITUATIONS = (
     ),
     Situation(
         "version-mismatch", "The etcd releases do not fit", ("cluster cannot be downgraded", "invalid downgrade"),
-        "This etcd is too old or too new for its data or its peers. Install the release that the cluster last ran, and "
-        "leave the data as it is.",
+        "This etcd is too old or too new for its data or its peers. On a member that fails to start, install the release "
+        "that last ran on its data, or that of its peers if it is new. Leave the data and the running members as they are.",
         _FAILS,
         (
             "cannot be downgraded", "invalid downgrade", "lower than determined cluster version", "version is too low",
             "incompatible with current running cluster", "server version incompatible", "version incompatibility",
             "remote member is not compatible", "the running cluster version",
             "cannot downgrade storage", "illegal v2store content", "disallowed custom content in v2store",
-            ("etcd cluster version", "is less than the required version"),
+            ("etcd cluster version", "is less than the required version"), "disallowed v2 WAL",
+            "version %d is not supported", "cannot create migration plan", "changing major storage version",
         ),
     ),
     Situation(
         "bootstrap-data-differs", "The credentials of k3s do not fit its data",
         ("encrypted with different token", "newer than datastore"),
-        "k3s or RKE2 has another token or other certificates than the ones that are stored in etcd. The data is not "
-        "damaged. Use the token from the time of that data, and copy any file that the message names before you touch it.",
-        "k3s.md", ("encrypted with different token", "newer than datastore"),
+        "k3s or RKE2 has another token or other certificates than the ones that are stored in etcd. Keep the data. Use "
+        "the token from the time of that data, and copy any file that the message names before you touch it.",
+        "k3s.md",
+        (
+            "encrypted with different token", "newer than datastore", "pass --token to complete the restoration",
+            *_each_with(("cipher: message authentication failed",), "bootstrap", "preparing server"),
+        ),
+        ended_by=_K3S_STARTED,
+    ),
+    Situation(
+        "token-wrong", "The token of k3s is missing or rejected", ("token CA hash does not match",),
+        "Compare this host's token with the file `server/token` below /var/lib/rancher/k3s or /var/lib/rancher/rke2 on a "
+        "working server. If the token used to work, that server may have started a new cluster, which the plan shows.",
+        "k3s.md",
+        (
+            "token CA hash does not match", "token is required to join", "invalid token format",
+            "invalid token CA hash length", "failed to normalize server token", "failed to normalize token",
+            *_each_with(("not authorized", "401 Unauthorized"), "preparing server", "server-bootstrap", "validate token"),
+        ),
+        ended_by=(*_K3S_STARTED, "agent is up and running"),
+    ),
+    Situation(
+        "reset-refused", "k3s refuses a reset because it has a server URL", ("cannot perform cluster-reset",),
+        "Nothing has changed. Before you try again without the `server` setting, read the plan, because this server "
+        "would become the only member. The plan shows whether that is needed, and which server has the newest data.",
+        "k3s.md", ("cannot perform cluster-reset",), ended_by=(*_K3S_STARTED, "membership has been reset"),
+    ),
+    Situation(
+        "reset-finished", "k3s has been reset", ("cluster membership was previously reset",),
+        "This server is now the only member of its cluster, and has to start without that option. Read the plan first, "
+        "because the other servers may still have quorum or newer data. Keep their data, whatever the message says.",
+        "k3s.md", ("membership was previously reset", "membership has been reset"), ended_by=_K3S_STARTED,
     ),
     Situation(
         "certificate-expired", "A certificate has expired", ("x509: certificate has expired",),
@@ -351,7 +398,8 @@ SITUATIONS = (
     ),
     Situation(
         "scheme-mismatch", "Only one side uses TLS", ("does not look like a TLS handshake",),
-        "One side uses http, and the other https. Correct the client's endpoint or the member's URLs.",
+        "One side uses http, and the other https. If that is a client, correct its endpoint. If both are members, run "
+        "the command before you change their URLs, because that can cut a member off.",
         _NOT_SERVING,
         (
             "does not look like a TLS handshake", "HTTP response to HTTPS client", "HTTP request to an HTTPS server",
@@ -387,18 +435,46 @@ SITUATIONS = (
         ended_by=(*_RECONNECTED, *_PEER_SETTLED, "resolved URL Host"), repeats=5,
     ),
     Situation(
-        "join-failed", "A member cannot join",
-        ("member count is unequal", "error validating peerURLs"),
-        "The member's settings do not fit the member list, or the cluster cannot accept it now. Make no more changes to "
-        "the member list by hand. The plan compares it with the hosts.",
+        "join-count-differs", "A joining member lists too many or too few members", ("member count is unequal",),
+        "Its `initial-cluster` must have exactly the current members, including itself. It may not have been added yet, "
+        "or the cluster may still list a member that is gone. The plan compares the member list with the hosts.",
+        _VERDICT, ("member count is unequal",), ended_by=_MEMBERS_SETTLED, repeats=1,
+    ),
+    Situation(
+        "join-failed", "A joining member has other peer URLs than the cluster", ("error validating peerURLs",),
+        "Its `initial-cluster` must have the same peer URLs as the member list, which the message shows. Look for "
+        "another scheme, address or port. The plan compares the member list with the hosts.",
+        _VERDICT, ("error validating peerURLs", "unmatched member while checking", "no match found for existing member"),
+        ended_by=_MEMBERS_SETTLED, repeats=1,
+    ),
+    Situation(
+        "join-unanswered", "A joining member gets no answer from its peers", ("cannot fetch cluster info from peer urls",),
+        "It has no data, and no peer in its `initial-cluster` has sent the member list. The lines before this one say "
+        "why. Leave `initial-cluster-state` as it is, because `new` can start an empty cluster. The plan examines the peers.",
+        _VERDICT, ("cannot fetch cluster info from peer urls", "could not retrieve cluster information"),
+        ended_by=_MEMBERS_SETTLED, repeats=1,
+    ),
+    Situation(
+        "learner-limit", "The cluster already has a learner", ("too many learner members",),
+        "By default, only one member can join at a time. If this continues, an earlier join is stuck, and the plan shows "
+        "which. If etcd 3.6 exits with this after an upgrade, its database may still list promoted members as learners.",
+        _VERDICT, ("too many learner members",), ended_by=_MEMBERS_SETTLED, repeats=1,
+    ),
+    Situation(
+        "learner-behind", "A learner has not been promoted yet", ("in sync with leader", "rpc not supported for learner"),
+        "This is normal while a member joins. A learner refuses most requests, and can be promoted once it has caught up. "
+        "If this continues, read the learner's own log. The plan shows whether it runs.",
+        _VERDICT, ("in sync with leader", "not supported for learner", "not yet been promoted from learner"),
+        ended_by=_MEMBERS_SETTLED, repeats=1,
+    ),
+    Situation(
+        "member-exists", "The cluster already has this member", ("Peer URLs already exists", "duplicate node name found"),
+        "The member list has this name or address, as after an earlier attempt or a reinstallation. The plan shows "
+        "whether that member runs, and otherwise how the host would join.",
         _VERDICT,
         (
-            "member count is unequal", "error validating peerURLs", "unmatched member while checking",
-            "cannot fetch cluster info from peer urls", "could not retrieve cluster information",
-            "Peer URLs already exists", "peerURL exists", "member ID already exist", "too many learner members",
-            "not enough started members", "etcdserver: unhealthy cluster", "reconfigure breaks active quorum",
-            "duplicate node name found", "can only promote a learner member", "not supported for learner",
-            "Failed to add self to cluster", "membership: ID exists", "removed all voters",
+            "Peer URLs already exists", "peerURL exists", "member ID already exist", "membership: ID exists",
+            "duplicate node name found", "can only promote a learner member",
         ),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
@@ -412,7 +488,8 @@ SITUATIONS = (
     ),
     Situation(
         "settings-wrong", "etcd rejects its settings", ("error verifying flags", "couldn't find local name"),
-        "Correct the setting that the message names. The data is not at fault.",
+        "Correct the setting that the message names. If that is the initial cluster, read the plan first. etcd uses it "
+        "only when it finds no data, so a former member could then start an empty cluster.",
         _FAILS,
         (
             *messages.BAD_FLAGS, "couldn't find local name", "conflicting environment variable", "but missing from",
@@ -424,7 +501,8 @@ SITUATIONS = (
             "must be provided for client url", "unknown auto-compaction-mode", "error parsing CompactionRetention",
             "initial cluster unset", "URL must not contain a path", "--logger=capnslog is removed",
             ("invalid value", "for flag"), ("invalid value", "for ETCD_"), "invalid boolean value",
-            "ETCD_ROOT_PASSWORD environment variable is empty",
+            "ETCD_ROOT_PASSWORD environment variable is empty", 'must be "host:port"', "invalid flag use",
+            "critical configuration value mismatch",
         ),
         ended_by=_LOADED,
     ),
@@ -469,8 +547,9 @@ SITUATIONS = (
     ),
     Situation(
         "no-leader", "Quorum may be lost", ("no leader", "failed to publish local member"),
-        "This member cannot reach a majority. The others may be down, or only cut off from it. The plan shows whether "
-        "starting them is enough, or whether the cluster has to be recovered.",
+        "This member has no leader. If that lasts for more than some seconds, it cannot reach a majority. The others may "
+        "be down, or only cut off from it. The plan shows whether starting them is enough, or whether the cluster has to "
+        "be recovered.",
         _VERDICT,
         (
             *(phrase for phrase in messages.NO_LEADER if phrase != NEW_ELECTION), "quorum is not active",
@@ -492,7 +571,8 @@ SITUATIONS = (
     ),
     Situation(
         "peer-unreachable", "A peer is unreachable", ("prober detected unhealthy status", "health check for peer"),
-        "Another member is down, or its peer port is blocked. The plan shows which, and whether the cluster has quorum.",
+        "Another member is down or overloaded, or its peer port is blocked. If that is true of half the members or more, "
+        "quorum is lost. The plan shows which members run, and whether they have quorum.",
         _VERDICT,
         (
             *_PEER_PROBES, "failed to reach the peer URL",
@@ -504,6 +584,14 @@ SITUATIONS = (
         ended_by=(*_READY, *_PEER_SETTLED), repeats=5,
     ),
     Situation(
+        "change-refused", "etcd refuses to change the member list",
+        ("etcdserver: unhealthy cluster", "not enough started members"),
+        "The change could cost the quorum, because a member is down or has been connected for less than five seconds. "
+        "Leave that safety check on. The plan shows which members run.",
+        _VERDICT, ("etcdserver: unhealthy cluster", "not enough started members", "reconfigure breaks active quorum"),
+        ended_by=_MEMBERS_SETTLED, repeats=1,
+    ),
+    Situation(
         "slow", "The disk or network is slow", ("apply request took too long",),
         "A few of these warnings are harmless. If they are frequent, look at the disk's latency, the CPU and the "
         "network. A recovery does not make etcd faster.",
@@ -512,7 +600,7 @@ SITUATIONS = (
             "request took too long", "apply entries took too long", ("took too long", "to execute"),
             "failed to send out heartbeat on time",
             "server is likely overloaded", "etcdserver: too many requests", "a tick missed to fire",
-            "ignored out-of-date read index response",
+            "ignored out-of-date read index response", "Slow etcd operation",
         ),
         command=CHECK,
         repeats=20,
@@ -520,15 +608,11 @@ SITUATIONS = (
     Situation(
         "timeouts", "Requests time out", ("request timed out", "context deadline exceeded"),
         "This is a consequence. A member may be down or overloaded, or the cluster may have lost quorum. The client may "
-        "also have the wrong endpoint or certificate. An alarm makes /health fail too. The plan examines the members.",
+        "also have the wrong endpoint or certificate. The plan examines the members.",
         _VERDICT,
         (
-            "request timed out", "deadline exceeded", "DeadlineExceeded", "etcdserver: leader changed",
-            "timed out waiting for read index", "waiting for ReadIndex response", "failed to commit proposal",
-            "unhealthy cluster", "is unhealthy", "etcd failed: reason withheld", "serving /health false",
-            "/health error", "cluster is not healthy", "failed to test data store connection",
-            "failed to test etcd connection", "failed to get etcd status", "waiting for etcd server to become available",
-            "etcd-readiness failed", "Slow etcd operation", "exceeded header timeout",
+            "request timed out", "deadline exceeded", "DeadlineExceeded", "timed out waiting for read index",
+            "waiting for ReadIndex response", "exceeded header timeout",
         ),
         ended_by=(*_SERVES, *_PEER_REPAIRED), repeats=5, is_indirect=True,
     ),
@@ -549,6 +633,21 @@ SITUATIONS = (
         ),
         ended_by=(*_SERVES, *_PEER_SETTLED), repeats=3, is_indirect=True,
         overriding=(("connection refused", "latest balancer error"),),  # That is why the request has timed out.
+    ),
+    Situation(
+        "health-failed", "A health check of etcd fails", ("etcd failed: reason withheld", "is unhealthy"),
+        "Requorum finds no cause in this line. A member may be down, lack a leader or have an alarm, or the check may "
+        "use the wrong endpoint or certificate. The plan examines the members.",
+        _VERDICT,
+        (
+            "unhealthy cluster", "is unhealthy", "cluster is not healthy", "failed to commit proposal", "/health false",
+            "/health error", "linearizable_read failed", "serializable_read failed", "failed to report healthy",
+            # Kubernetes and k3s
+            "etcd failed: reason withheld", "etcd-readiness failed", "etcd-%d Unhealthy", "failed to get etcd status",
+            "failed to test data store connection", "failed to test etcd connection",
+            "waiting for etcd server to become available",
+        ),
+        ended_by=(*_SERVES, *_PEER_REPAIRED), repeats=5, is_indirect=True,
     ),
     Situation(
         "client-failed", "A client cannot use etcd", ("DCS is not accessible", "no healthy etcd endpoint available"),
@@ -574,9 +673,11 @@ SITUATIONS = (
             # Kubernetes and k3s
             "error getting data from etcd", "etcd client connection not yet established", "error syncing endpoints with etcd",
             "could not retrieve the list of etcd endpoints", "Failed to get member list from etcd cluster",
-            "timeout waiting for etcd cluster to be available", "etcd-%d Unhealthy",
+            "timeout waiting for etcd cluster to be available",
+            # Bitnami
+            "Failed to add self to cluster",
         ),
-        ended_by=_RECONNECTED, repeats=1, is_indirect=True, overriding=("lost leader lock", "failed to report healthy"),
+        ended_by=_RECONNECTED, repeats=1, is_indirect=True, overriding=("lost leader lock",),
     ),
     Situation(
         "api-server-down", "Kubernetes' API server does not answer", ("did you specify the right host or port",),
@@ -588,13 +689,18 @@ SITUATIONS = (
             "leaderelection lost", ("currently unable to handle the request", "Error from server"),
             "server cannot complete the requested operation",
         ),
-        ended_by=(*_READY, "became active", "k3s is up and running", "rke2 is up and running"),
+        ended_by=(*_READY, "became active", *_K3S_UP),
         repeats=1, is_indirect=True, overriding=(("dial tcp", API_SERVER_PORT),),
     ),
     Situation(
-        "crash", "etcd or its client has crashed", ("panic:",),
-        f"The message does not name the cause, which may be damaged data. {_KEEP_FILES}",
-        _FAILS, ("panic: ", "level=panic", "level=fatal", "discovery failed", "SIGSEGV", "failed to nodeToMember"),
+        "crash", "etcd or its client has exited with an error", ("panic:", "level=fatal"),
+        "Requorum does not know this error, so read the quoted line and those before it. Leave etcd's files as they are. "
+        "The plan shows the state of each member.",
+        _FAILS,
+        (
+            "panic: ", "level=panic", "level=fatal", "FATA[0000]", "fatal error", "discovery failed", "SIGSEGV",
+            "starting kubernetes: preparing server", "failed to nodeToMember", "removed all voters",
+        ),
         ended_by=_LOADED,
     ),
     Situation(
@@ -616,7 +722,7 @@ SITUATIONS = (
         _VERDICT,
         (
             NEW_ELECTION, "lost leader", "became pre-candidate", "became candidate", "sent MsgVote request",
-            "sent MsgPreVote request",
+            "sent MsgPreVote request", "etcdserver: leader changed",
         ),
         command=CHECK, ended_by=(*_SERVES, "closed etcd server", "stopped peer"), repeats=20,
         overriding=("leadership transfer failed", "failed to transfer leadership"),
@@ -637,7 +743,7 @@ SITUATIONS = (
     Situation(
         "revision-gone", "A client wants an unavailable revision", ("required revision has been compacted",),
         "This is normal after a compaction, and the client has to list its keys again. If it continues after a restore, "
-        "restart the client, because its cache no longer fits the data.",
+        "restart the clients one at a time, because their caches no longer fit the data.",
         "../design/revision-bump.md",
         (
             "required revision has been compacted", "is a future revision", "too large resource version",
@@ -648,13 +754,15 @@ SITUATIONS = (
     ),
     Situation(
         "request-too-large", "A request is too large", ("request is too large",),
-        "The cluster is not at fault. Make the request smaller, or raise etcd's `max-request-bytes` or `max-txn-ops`.",
+        "The cluster is not at fault. Make the request smaller, or check the client's own limit. A higher "
+        "`max-request-bytes` or `max-txn-ops` needs a restart of etcd, so change one member at a time.",
         _VERDICT, ("request is too large", "message larger than max", "too many operations in txn"), command=CHECK,
         repeats=3,
     ),
     Situation(
-        "connection-closed", "A client has hung up", ("rejected connection ... EOF",),
-        "This is harmless if it comes from a probe that only opens the port. Otherwise, read that client's log.",
+        "connection-closed", "A connection has failed before its first request", ("rejected connection ... EOF",),
+        "This is harmless if the error is `EOF`, and comes from a probe that only opens the port. Otherwise, read the "
+        "error and that client's log.",
         _VERDICT, ("rejected connection",), command=CHECK,
         repeats=HARMLESS,
     ),

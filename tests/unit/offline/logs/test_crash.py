@@ -91,6 +91,12 @@ def test_the_data_is_not_blamed_for_what_explain_blames_on_the_host() -> None:
     assert parse_copy_crash(error) is None
 
 
+def test_the_data_is_not_blamed_for_being_from_a_newer_release() -> None:
+    error = '{"level":"fatal","msg":"discovery failed","error":"%s"}'
+    assert parse_copy_crash(error % "something else") is not None
+    assert parse_copy_crash(error % r"version \"3.7.0\" is not supported") is None
+
+
 def test_only_a_current_fatal_error_of_k3s_names_a_cause() -> None:
     fatal = 'level=fatal msg="bootstrap data already found and encrypted with different token"'
     [cause] = parse_exit_causes(log(fatal, "Container web was OOMKilled"))

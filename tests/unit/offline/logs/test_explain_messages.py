@@ -64,21 +64,40 @@ timeouts Probe failed: Get "http://127.0.0.1:2381/health?exclude=NOSPACE": conte
 crash {"level":"panic","msg":"a message that no situation has"}
 api-missing ERROR: Failed to get list of machines from http://192.0.2.1:2379/v2: 404 page not found
 api-server-down Error from server: the server is currently unable to handle the request (get nodes)
-client-failed etcd-2   Unhealthy   HTTP 503
+health-failed etcd-2   Unhealthy   HTTP 503
 member-emptied {"level":"warn","msg":"member has been registered with discovery service","name":"a"}
 not-listening {"msg":"retrying of unary invoker failed","error":"error reading from server: EOF"}
 scheme-mismatch {"msg":"retrying of unary invoker failed","error":"error reading server preface: connection reset by peer"}
-timeouts [WARN] ["Slow etcd operation load"] ["time spent"=9s]
+slow [WARN] ["Slow etcd operation load"] ["time spent"=9s]
 client-failed etcd.EtcdException: DELETE /v2/keys/a request failed
 client-failed ERROR: Machines cache is empty
 client-failed ["a service disconnect with etcd, process will exit"]
-client-failed etcd cluster is unhealthy: hosts [192.0.2.1] failed to report healthy
+health-failed etcd cluster is unhealthy: hosts [192.0.2.1] failed to report healthy
 name-unresolved failed to fetch data from etcd: a.invalid could not be resolved (3: Host not found)
 not-listening code = DeadlineExceeded desc = latest balancer error: dial tcp 192.0.2.1:2379: connect: connection refused
 api-server-down dial tcp 192.0.2.1:6443: connect: connection refused
 api-server-down the server cannot complete the requested operation at this time (get nodes)
 timeouts client: endpoint http://192.0.2.1:2379 exceeded header timeout
 peer-unreachable W | rafthttp: health check for peer b5f5 could not connect: dial tcp 192.0.2.1:2380: connection refused
+token-wrong level=fatal msg="starting kubernetes: preparing server: token CA hash does not match the Cluster CA certificate hash"
+token-wrong FATA[0000] starting kubernetes: preparing server: https://192.0.2.1:6443/v1-k3s/server-bootstrap: 401 Unauthorized
+reset-refused level=fatal msg="cannot perform cluster-reset while server URL is set"
+reset-finished level=fatal msg="Managed etcd cluster membership was previously reset"
+version-mismatch {"level":"fatal","msg":"discovery failed","error":"version \"3.7.0\" is not supported"}
+version-mismatch panic: detected disallowed v2 WAL for stage --v2-deprecation=write-only [recovered]
+health-failed [-]etcd failed: reason withheld
+health-failed {"health":"false"}
+health-failed Error: unhealthy cluster
+timeouts 192.0.2.1:2379 is unhealthy: failed to commit proposal: context deadline exceeded
+not-listening Failed to test etcd connection: dial tcp 127.0.0.1:2379: connect: connection refused
+election Error from server: etcdserver: leader changed
+join-count-differs C | etcdmain: error validating peerURLs {ClusterID:1c Members:[]}: member count is unequal
+join-failed C | etcdmain: error validating peerURLs {ClusterID:1c}: PeerURLs: no match found for existing member (e5)
+join-unanswered {"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls"}
+learner-limit level=fatal msg="ETCD join failed: etcdserver: too many learner members in cluster"
+learner-behind etcdserver: can only promote a learner member which is in sync with leader
+member-exists error creating local etcd static pod manifest file: etcdserver: Peer URLs already exists
+change-refused Error: etcdserver: unhealthy cluster
 """
 HEALTHY_START = b"""\
 {"level":"warn","msg":"check file permission","error":"directory \\"/d\\" exist, but the permission is \\"drwxr-xr-x\\"."}
@@ -213,6 +232,73 @@ def test_an_alarm_outlasts_a_restart_and_another_alarm() -> None:
     assert current_names(b"alarm:NOSPACE\nrestarting member 37 in cluster b3\nrestarting local member") == [
         "quota-full"
     ]
+
+
+QUOTA_LINES = {
+    "detected": "10:00:00 message exceeded backend quota; raising alarm",
+    "logged": '10:00:00 {"msg":"alarm raised","alarm":"NOSPACE"}',
+    "defragmented": "10:01:00 finished defragmenting directory",
+    "refused": '10:01:01 {"msg":"failed to apply request","error":"etcdserver: no space"}',
+    "k3s": '10:01:02 level=info msg="NOSPACE disarmed successfully"',
+    "soon": "10:02:00 finished scheduled compaction",
+    "later": "10:30:00 finished scheduled compaction",
+    "diverged": "10:00:00 found hash mismatch",
+    "replaced": "10:01:00 removed remote peer",
+}
+
+
+@pytest.mark.parametrize(
+    ("events", "names"),
+    [
+        ("detected later", ["quota-full"]),
+        ("detected refused later", ["quota-full"]),
+        ("defragmented detected later", ["quota-full"]),
+        ("detected defragmented", []),
+        ("detected defragmented refused soon", ["quota-full"]),
+        ("detected defragmented refused later", []),
+        ("detected logged defragmented later", ["quota-full"]),
+        ("logged refused k3s", []),
+        ("k3s", []),
+        ("diverged defragmented later", ["members-diverged"]),
+        ("diverged replaced", []),
+    ],
+)
+def test_an_alarm_ends_with_its_repair_if_etcd_does_not_log_its_end(events: str, names: list[str]) -> None:
+    lines = [f"2026-01-01 {QUOTA_LINES[event]}\n".encode() for event in events.split()]
+    assert current_names(*lines) == names
+    assert current_names(b"".join(lines)) == names
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        '{"level":"fatal","ts":"2026-01-01T10:00:00Z","msg":"discovery failed","error":"%s"}',
+        '{"level":"panic","ts":"2026-01-01T10:00:00Z","msg":"%s"}',
+        'Jan 01 10:00:00 server-1.example.com k3s[812]: time="2026-01-01T10:00:00Z" level=fatal msg="%s"',
+        "2026-01-01 10:00:00.000000 C | etcdmain: %s",
+        "FATA[0003] %s",
+        "panic: %s [recovered]\n\tpanic: execute job failed",
+        "panic: %s\n[signal SIGSEGV: segmentation violation]",
+    ],
+)
+def test_an_unknown_fatal_error_is_quoted_and_not_blamed_on_the_data(form: str) -> None:
+    error = "while doing something: " * 8 + "the reason"
+    (finding,) = scan([(form % error).encode()])
+    assert finding.situation.name == "crash"
+    assert error in finding.line
+    assert not re.search("damage|salvage", finding.situation.advice)
+
+
+def test_the_temporary_etcd_of_k3s_does_not_end_a_wrong_token() -> None:
+    log = b"encrypted with different token\n" + HEALTHY_START
+    assert current_names(log) == ["bootstrap-data-differs"]
+    assert current_names(log, b"k3s is up and running") == []
+
+
+def test_the_first_election_after_peers_have_failed_shows_the_lack_of_a_leader() -> None:
+    log = HEALTHY_START + b"etcdserver: unhealthy cluster\n" + b"lost TCP streaming connection with remote peer\n" * 8
+    assert current_names(log, ELECTION) == ["no-leader", "peer-unreachable", "change-refused"]
+    assert current_names(log, ELECTION, b"elected leader 8e9e") == ["peer-unreachable", "change-refused"]
 
 
 def test_a_slow_disk_causes_elections_but_slow_requests_follow_them() -> None:
