@@ -54,7 +54,7 @@ def test_initial_cluster(host: Host, cluster: Cluster, masters: Masters) -> None
     """A member that loses its data starts from this list. Members that joined later may be missing from it."""
     addresses = host_addresses(cluster.run.inventory, cluster.run.survey)
     with postcondition("initial-cluster lists only current members"):
-        members = cluster.survivor.read_facts("members").members
+        members = cluster.survivor.surveyed.members
         require(check_no_extra_initial_members(host.facts, members, addresses))
     note_each(check_no_missing_initial_members(host.facts, members, addresses))
     note_each([loopback_note(host.facts, members), masters.unlisted_note(host.facts)])

@@ -130,7 +130,10 @@ def test_restart_renamed_member(host: Host, cluster: Cluster) -> None:
             if repair.can_restart_originals:
                 executor.apply(operations.etcd.restart(facts, seconds_to_load(facts)))
             else:
-                task = f"Restart etcd on {host.name} when writes can pause. It is listed with another host's name or client URL."
+                task = (
+                    f"{host.name} is listed with another host's name or client URL. Restart its etcd when writes can pause:\n"
+                    f"  {facts.advisor.restart_command(facts)}"
+                )
                 note(task, topic="manual-task")
     if repair.can_restart_originals:
         with postcondition("the member serves under its own name and client URLs", otherwise=host.etcd.log_advice):

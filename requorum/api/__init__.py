@@ -233,7 +233,7 @@ def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
             "peer-port-blocked",
             etcd.name,
             f"{address} ({peer.name}) cannot be reached from this host.",
-            "Open the peer port (2380 by default) between the hosts, in both directions. Then rerun.",
+            "Check that this is the right address, and look at the route and the firewall in both directions. Then rerun.",
         )
         for address in etcd.unreachable_peer_urls(peer)
     ]

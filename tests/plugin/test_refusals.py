@@ -66,7 +66,7 @@ def host(request, target):
 
 REFUSALS = [
     ("two hosts unreachable", (), "It is unreachable", f"--lost {name(1)} --lost {name(2)}"),
-    ("blocked port", (), "Open the peer port", ""),
+    ("blocked port", (), "look at the route and the firewall", ""),
     ("no backup space", (), "Free at least 140 MB", ""),
     ("outside cause", (), "is masked", ""),
     ("damaged data", (), "with `--fence`", f"--survivor {name(1)}"),

@@ -108,7 +108,7 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "port-taken": (_port_taken, [f"{HOST}: Another process listens on port 2380"]),
     "wrong-peer-url": (
         _wrong_peer_url,
-        [f"{HOST}: /etc/etcd/etcd.conf advertises https://10.9.9.9:2380", "Correct ETCD_INITIAL_ADVERTISE_PEER_URLS"],
+        [f"{HOST}: /etc/etcd/etcd.conf advertises https://10.9.9.9:2380", "set `ETCD_INITIAL_ADVERTISE_PEER_URLS="],
     ),
     "no-binary": (_no_binary, [f"{HOST}: etcd is not installed, or `etcd --version` fails"]),
 }

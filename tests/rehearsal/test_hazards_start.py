@@ -82,7 +82,7 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing."]),
     "no-tls": (_no_tls, ["etcd.conf does not set ETCD_PEER_CERT_FILE, ETCD_PEER_KEY_FILE, ETCD_PEER_TRUSTED_CA_FILE"]),
     "masked": (_masked, ["etcd.service is masked. Requorum did not mask it", "systemctl unmask etcd"]),
-    "port-taken": (_port_taken, ["Another process listens on port 2379", "stop it: ss -ltnp"]),
+    "port-taken": (_port_taken, ["Another process listens on port 2379", "Stop that program"]),
     "by-hand": (
         _started_by_hand,
         ["runs in handmade.service", "Stop that process by hand", "systemctl start --no-block etcd"],

@@ -244,7 +244,7 @@ def test_joiner_behind_a_firewall_is_left_out(lost: Lab, writes: list[Write], be
     url = f"{lost.host(behind).address}:2380 ({lost.host(behind).name})"
     left_out = ["etcd-1", "etcd-2"] if behind == "etcd-0" else ["etcd-2"]
     done = run(lost)
-    says = [f"{url} cannot be reached from this host", "Open the peer port (2380"]
+    says = [f"{url} cannot be reached from this host", "[peer-port-blocked]"]
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert done.summary["missing"] == [lost.host(host).name for host in left_out]
     assert_cluster_complete(lost, writes, [host for host in lost.hosts if host.short not in left_out])

@@ -19,7 +19,7 @@ def check_unique_names(members: Iterable[Member]) -> list[Problem]:
         if name and len(namesakes) > 1:
             urls = " and ".join(url for member in namesakes for url in member.peer_urls[:1])
             summary = f"The members at {urls} have the same name, {name}. `initial-cluster` cannot tell them apart."
-            remedy = "Give each member its own `name`. Then restart the renamed members, one at a time."
+            remedy = "Give each member its own `name`. Edit and restart one member at a time."
             problems.append(Problem("member-name-duplicate", "", summary, remedy))
     return problems
 

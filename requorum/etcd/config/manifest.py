@@ -40,6 +40,7 @@ from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import FLAG, expand_in_pod
 from requorum.etcd.versions import capabilities
 
+_ONE_AT_A_TIME = "Saving the file restarts etcd, so edit one host at a time."
 FORCE_ITEM = "- --force-new-cluster"
 """The list item that follows `FORCE_MARK` while Requorum forces etcd."""
 UNFORCE_SED = f"/^ *{FORCE_MARK}/{{N;/\\n *{FORCE_ITEM}\\r\\?$/d}}"
@@ -143,14 +144,14 @@ class ManifestSource(ConfigSource):
             if name == "config-file" and one.value:
                 raise ConfigError(
                     f"{where}: {one.spelling} makes etcd ignore its flags. In a static pod, Requorum needs the settings "
-                    "as flags or variables."
+                    f"as flags or variables. {_ONE_AT_A_TIME}"
                 )
             if UNKNOWN not in one.value:
                 settings[name] = Setting(one.value, self.path, one.line, one.spelling)
             elif name in HARMLESS_SETTINGS:
                 raise ConfigError(
                     f"{where}: the value of {one.spelling} comes from `valueFrom`, which only the kubelet can resolve. "
-                    "Write the value itself."
+                    f"Write the value itself. {_ONE_AT_A_TIME}"
                 )
         return settings
 
@@ -173,7 +174,7 @@ def with_force(text: str, path: str = "The manifest") -> str:
     if indent is None or not at or not _has_effect(text, forced, path, "force-new-cluster", "true"):
         raise ConfigError(
             f"{path}, line {line_of(last)}: --force-new-cluster cannot be added. Write etcd's arguments as a "
-            "list with one `- ` item per line."
+            f"list with one `- ` item per line. {_ONE_AT_A_TIME}"
         )
     return forced
 
@@ -257,7 +258,7 @@ def _with_setting(text: str, path: str, setting: str, value: str) -> str:
             return edited
     line = written.line if written else line_of(found.arguments[-1])
     name = written.spelling if written else f"--{setting}"
-    raise ConfigError(f"{path}, line {line}: {name} cannot be set without changing other values. Set it by hand.")
+    raise ConfigError(f"{path}, line {line}: {name} cannot be set without changing other values.")
 
 
 def _insertions(text: str, found: _Container, setting: str, value: str) -> Iterator[str]:

@@ -99,12 +99,14 @@ class ManualForceRepair(Repair):
 
     def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
         """Return the places from which the flag cannot be removed safely."""
-        remedy = "Remove it by hand, and do not restart etcd. If it is in a unit, run:\n  systemctl daemon-reload"
         problems = []
         for name in self.work.hosts:
             facts = self.run.reached[name]
             if facts.advisor.edits_settings:
                 if reason := self._why_not_removable(facts):
+                    # The repair restarts a forced process once the quorum can spare it.
+                    place = " and ".join(facts.unit.forces)
+                    remedy = advise_edit(facts, {FORCE_FLAG: None}, needs_restart=False, place=place)
                     problems.append(Problem("forced-by-hand", name, reason, remedy))
             elif places := manual_force_flags(facts):
                 summary = (

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import TypeVar
 
 from requorum.common.parsing.errors import FileContentError
+from requorum.etcd.api.timeouts import has_timed_out
 from requorum.hosts.facts.marker import DamagedMarkerError
 from requorum.remote import Output
 from requorum.remote.answers import NOT_UNDERSTOOD, TIMEOUT_EXITS, UnexpectedOutputError, describe_read
@@ -87,6 +88,9 @@ class Answers:
         elif output.exit in TIMEOUT_EXITS:
             found = describe_read(output, "no complete output in time")
             advice = "Check whether the host is overloaded, then rerun this command."
+        elif output.exit and has_timed_out(output.stderr):
+            found = describe_read(output, "no response from etcd in time")
+            advice = "Check the load on the hosts and their disks, then rerun this command."
         elif isinstance(error, FileContentError):
             found = str(error)
             advice = RERUN

@@ -46,6 +46,7 @@ CASES = {
     "one-damaged": Case(Situation((serving(), serving(), failing(BAD_DATABASE)))),
     "all-emptied": Case(Situation((stopped(None),) * 3)),
     "snapshot-only": Case(Situation((stopped(None),) * 3, restore=BEHIND), ("recover --restore snapshot.db",)),
+    "snapshot-mistyped": Case(Situation((stopped(None),) * 3, restore=BEHIND), ("plan --restore snapshto.db",)),
     "restore-beside-dead-hosts": Case(
         Situation(TWO_DEAD.members, restore=BEHIND),
         tuple(

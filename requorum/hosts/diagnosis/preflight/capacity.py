@@ -13,14 +13,13 @@ from shlex import quote
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.etcd.alarms import NOSPACE
-from requorum.etcd.config.editable import is_single_file
-from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import UNLIMITED_QUOTA, parse_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.bump import bump_stage
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.advice import advise_edit
+from requorum.hosts.launchers.advice import advise_edit, advise_stop
 from requorum.remote.probes.space import SEGMENT
 
 QUOTA = "quota-backend-bytes"
@@ -50,7 +49,7 @@ def nospace_remedy(conf: EtcdConfig) -> str:
     return lines(
         _reclaim_space(conf),
         f"If the quota is too small, raise {conf.locate(QUOTA)}. "
-        "Restart the members one at a time, each after the previous one responds.",
+        "Edit and restart one member at a time, each after the previous one responds.",
         "Then clear the alarm:",
         etcdctl(conf, "alarm disarm"),
     )
@@ -97,7 +96,7 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
         return []  # It is not restarted, and may be running with a larger quota than its files have.
     database = "The database" if is_survivor else f"The database of {survivor.name}"
     summary = f"{database} has {size} bytes, and the quota on this host is {quota}. "
-    remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
+    remedy = _raise_quota_advice(facts, size)
     if raised:
         summary += "The NOSPACE alarm is raised, so the recovered cluster would refuse writes."
         remedy += "\nThe recovery then clears the alarm."
@@ -108,23 +107,19 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
     return [Problem("quota-too-small", facts.name, summary, remedy)]
 
 
-def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
-    if not facts.advisor.edits_settings:
-        return advise_edit(facts, {QUOTA: str(quota)})
-    conf = facts.conf
-    start = "Raise the quota on this host. Do not restart etcd."
-    if has_quota_flag(facts):
-        return (
-            f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
-        )
-    key = conf.spell(QUOTA)
-    setting = conf.settings.get(QUOTA)
-    # A ready-made command is safe only for a variable in a single file, which no other file can override.
-    if is_single_file(conf) and key == variable_of(QUOTA):
-        return f"{start}\n  sed -i --follow-symlinks -e '$a {key}={quota}' -e '/^{key}=/d' {conf.path}"
-    place = f"{setting.path}, line {setting.line}" if setting else conf.path
-    reload = conf.source.needs_reload(setting.path if setting else conf.path)
-    return lines(f"{start} Set {key} to {quota} in {place}.", "Then run:\n  systemctl daemon-reload" if reload else "")
+def _raise_quota_advice(facts: HostFacts, size: int) -> str:
+    """Return how to set a quota for a database of this size. The run starts or restarts etcd with it."""
+    if size + HEADROOM < _LARGEST_ADVISED_QUOTA:
+        return advise_quota(facts, _LARGEST_ADVISED_QUOTA)
+    edit = advise_quota(facts, 2 * size)
+    return f"etcd recommends at most 8 GiB, so make sure that the host has the memory for more. {edit}"
+
+
+def advise_quota(facts: HostFacts, quota: int) -> str:
+    if has_quota_flag(facts) and not facts.has_flag(QUOTA):
+        # The flag is in a variable that the unit expands. etcd would refuse to start with its own variable too.
+        return f"In {facts.conf.path}, set `--{QUOTA}={quota}`."
+    return advise_edit(facts, {QUOTA: str(quota)}, needs_restart=False)
 
 
 def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
@@ -172,7 +167,7 @@ def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> 
             f"The snapshot has {size} bytes, and the quota on this host is {quota}. "
             "The restored cluster would refuse writes."
         )
-        remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
+        remedy = _raise_quota_advice(facts, size)
         problems.append(Problem("quota-too-small", facts.name, summary, remedy))
     return problems
 
@@ -184,15 +179,21 @@ def _check_no_nested_mounts(facts: HostFacts) -> list[Problem]:
 
 def _nested_mount(facts: HostFacts, path: str) -> Problem:
     conf = facts.conf
+    stop = lines("Finish one host before you begin the next.", advise_stop(facts)) if facts.processes else ""
     if conf.own_wal_dir and f"{path}/".startswith(f"{conf.own_wal_dir}/"):
+        reload = facts.advisor.reload_command(facts)
         # etcd creates a WAL in a sibling directory and renames that into place (wal.Create).
         return Problem(
             "wal-mount-point",
             facts.name,
             f"A file system is mounted at {path}, so etcd cannot create a new WAL there.",
-            f"Use a subdirectory: set {conf.locate('wal-dir')} to {path}/wal. "
-            f"Make etcd's user the owner of {path}, because etcd recreates that subdirectory. "
-            "If there is a WAL already, stop etcd and move the WAL into the subdirectory first.",
+            lines(
+                stop,
+                f"Move any WAL into a subdirectory {path}/wal. "
+                f"Make etcd's user the owner of {path}, because etcd recreates that subdirectory.",
+                f"Only then set {conf.locate('wal-dir')} to {path}/wal.",
+                f"Then run:\n  {reload}" if reload else "",
+            ),
         )
     quoted = quote(path)
     if _is_unrelated_mount(facts, path):
@@ -210,12 +211,15 @@ def _nested_mount(facts: HostFacts, path: str) -> Problem:
         facts.name,
         f"A file system is mounted at {path}, inside etcd's data. "
         "It cannot be moved aside, and it would hide the new data after the next boot.",
-        "Stop etcd on this host. Replace the mount with a copy of its contents:\n"
-        f"  mkdir {quoted}.copy && cp -aT {quoted} {quoted}.copy && umount {quoted} && "
-        f"mv -T {quoted} {quoted}.below && mv -T {quoted}.copy {quoted}\n"
-        f"{alternative if path.endswith('/member') else ''}"
-        "Then remove its line from /etc/fstab and run:\n"
-        "  systemctl daemon-reload",
+        lines(
+            stop,
+            "Replace the mount with a copy of its contents:\n"
+            f"  mkdir {quoted}.copy && cp -aT {quoted} {quoted}.copy && umount {quoted} && "
+            f"mv -T {quoted} {quoted}.below && mv -T {quoted}.copy {quoted}\n"
+            f"{alternative if path.endswith('/member') else ''}"
+            "Then remove its line from /etc/fstab and run:\n"
+            "  systemctl daemon-reload",
+        ),
     )
 
 

@@ -23,6 +23,7 @@ from requorum.hosts.diagnosis.bump import can_bump
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.hosts.diagnosis.preflight.clocks import clock_advice
+from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, advise_renaming
 from requorum.hosts.diagnosis.preflight.requirements import (
     check_etcdutl,
     check_programs,
@@ -31,6 +32,7 @@ from requorum.hosts.diagnosis.preflight.requirements import (
 )
 from requorum.hosts.diagnosis.preflight.space import check_space, working_space
 from requorum.hosts.diagnosis.preflight.start_failures import (
+    advise_release,
     check_not_masked,
     check_ownership,
     port_conflicts,
@@ -41,7 +43,7 @@ from requorum.hosts.facts.bump import has_bump_copy
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import FORCE_FLAG, Process
 from requorum.hosts.facts.member_process import has_wal_elsewhere
-from requorum.hosts.launchers.advice import advise_edit
+from requorum.hosts.launchers.advice import advise_edit, advise_restart
 from requorum.hosts.launchers.facts.discovery_errors import advise_commands
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.offline import advise_by_hand
@@ -154,7 +156,10 @@ def _check_not_system_directory(facts: HostFacts) -> list[Problem]:
         if not system_dirs:
             continue
         summary = f"The {label} {path} is or contains {_abbreviate(system_dirs)}, which must not be moved."
-        remedy = f"Correct {facts.conf.locate(setting)}. If etcd's data is there, move it into a dedicated directory."
+        remedy = (
+            f"Correct {facts.conf.locate(setting)}. If etcd's data is there, first stop etcd and move that data into a "
+            "dedicated directory. Finish one host before you begin the next."
+        )
         problems.append(Problem("data-dir-not-dedicated", facts.name, summary, remedy))
     return problems
 
@@ -223,11 +228,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
             f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
             "At its next start, etcd would remove every other member."
         )
-        remedy = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
-        if facts.forced:
-            remedy += f"\nThen restart etcd:\n  {facts.advisor.restart_command(facts)}"
-        if not facts.advisor.edits_settings:
-            remedy = advise_edit(facts, {FORCE_FLAG: None})
+        remedy = advise_unforcing(facts)
         return [Problem("forced-by-hand", facts.name, summary, remedy)]
     if not will_start:
         return []  # A flag that is set to false matters only where Requorum has to force.
@@ -246,15 +247,29 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
     return []
 
 
+def advise_unforcing(facts: HostFacts) -> str:
+    """Return how to remove a manual `--force-new-cluster`. Only a process that has the flag needs a restart."""
+    if not facts.advisor.edits_settings:
+        return advise_edit(facts, {FORCE_FLAG: None})
+    if not facts.unit.forces:
+        return advise_restart(facts)
+    return advise_edit(facts, {FORCE_FLAG: None}, needs_restart=facts.forced, place=" and ".join(facts.unit.forces))
+
+
 def _check_settings(facts: HostFacts) -> list[Problem]:
     """Return the settings that a recovery relies on, but that are missing, untrue or cannot be edited."""
     conf = facts.conf
     problems = []
     # A WAL in an unknown place would be neither backed up nor moved aside.
     has_unread_flag = conf.launch is None and "-wal-dir" in facts.unit.exec_start
-    if has_unread_flag or any(has_wal_elsewhere(facts, process) for process in facts.processes):
+    in_use = [process.setting("wal-dir") for process in facts.processes if has_wal_elsewhere(facts, process)]
+    if has_unread_flag or in_use:
         summary = f"etcd writes its WAL to another directory than its settings specify: {conf.wal_dir}."
-        remedy = f"Set {conf.locate('wal-dir')} to the directory that contains the WAL. Do not restart etcd."
+        remedy = f"Set {conf.locate('wal-dir')} to the value of `--wal-dir` in the unit. Do not restart etcd."
+        if in_use:
+            remedy = advise_edit(
+                facts, {"wal-dir": in_use[0] or None}, needs_restart=False, place=conf.place if has_unread_flag else ""
+            )
         problems.append(Problem("wal-dir-mismatch", facts.name, summary, remedy))
     known = {"data-dir": conf.data_dir, PEER_URLS: conf.peer_urls, "advertise-client-urls": conf.client_urls}
     problems += [_setting_missing(facts, setting) for setting, value in known.items() if not value]
@@ -266,20 +281,27 @@ def _check_settings(facts: HostFacts) -> list[Problem]:
     return problems
 
 
-def _setting_missing(facts: HostFacts, setting: str, consequence: str = "") -> Problem:
-    summary = f"{facts.conf.place} does not set {facts.conf.spell(setting)}.{consequence}"
-    return Problem("config-setting-missing", facts.name, summary, "Add it with the value that this member uses.")
+def _setting_missing(facts: HostFacts, setting: str) -> Problem:
+    summary = f"{facts.conf.place} does not set {facts.conf.spell(setting)}."
+    in_use = next(filter(None, (process.setting(setting) for process in facts.processes)), "")
+    remedy = advise_edit(facts, {setting: in_use or "VALUE"}, needs_restart=False)
+    if not in_use:
+        remedy = f"VALUE is the one that this member had at its last start. {remedy}"
+    return Problem("config-setting-missing", facts.name, summary, remedy)
 
 
-def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
-    """Return a problem for each of the two hosts that advertises etcd's default peer URL, which is on localhost."""
-    problems = []
-    for facts in (joiner, survivor):
-        has_default = facts.conf.peer_urls and not facts.conf.get(PEER_URLS)
-        if has_default:
-            consequence = f" No other host can reach its default, {facts.conf.peer_urls[0]}."
-            problems.append(_setting_missing(facts, PEER_URLS, consequence))
-    return problems
+def _check_own_peer_url(facts: HostFacts, peer: HostFacts) -> list[Problem]:
+    """Return a problem if a host advertises a peer URL on localhost, which is etcd's default."""
+    conf = facts.conf
+    if not advertises_loopback(facts):
+        return []
+    if not conf.get(PEER_URLS):
+        summary = f"{conf.place} does not set {conf.spell(PEER_URLS)}. No other host can reach its default, {conf.peer_urls[0]}."
+    elif facts.name != peer.name and conf.peer_ports & peer.conf.peer_ports:
+        summary = f"{conf.locate(PEER_URLS)} is {conf.peer_urls[0]}, which no other host can reach."
+    else:
+        return []  # Members with different ports may share a machine, or be connected by tunnels.
+    return [Problem("config-setting-missing", facts.name, summary, advise_own_peer_url(facts))]
 
 
 def _check_member_name(facts: HostFacts) -> list[Problem]:
@@ -299,8 +321,7 @@ def _check_member_name(facts: HostFacts) -> list[Problem]:
                 "member-name-invalid",
                 facts.name,
                 f"The member's name cannot go into the member list. {as_sentence(str(error))}",
-                f"Set {conf.locate('name')} to a name of letters, digits, dots and dashes. "
-                "Restart etcd if it is serving in a quorum.",
+                advise_renaming(facts),
             )
         ]
     return []
@@ -404,7 +425,7 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
             "force-crashes-with-learner",
             facts.name,
             f"etcd {version} crashes under --force-new-cluster if its WAL adds a learner, as this one does (etcd issue 12285).",
-            "Install etcd 3.4.14 or a later 3.4 release. Do not start it by hand.",
+            f"{advise_release(facts, '3.4.14 or a later 3.4 release')} Do not start it by hand.",
         )
     ]
 
@@ -566,7 +587,7 @@ def check_joinable(
     problems = [*certificate_problems, *_check_member_name(joiner)]
     if not is_alone:
         # In a restore, the two can be the same host, whose problem is listed once.
-        problems += dict.fromkeys(_check_own_peer_url(joiner, survivor))
+        problems += dict.fromkeys(_check_own_peer_url(joiner, survivor) + _check_own_peer_url(survivor, joiner))
     # A peer certificate that is about to be replaced does not have to fit.
     if "peer" not in made:
         problems += trust_mismatch(joiner.certificates, name, survivor.certificates, survivor.name)
@@ -576,7 +597,7 @@ def check_joinable(
         problems += _check_same_release(joiner, survivor)
     if conf.name == survivor.conf.name and name != survivor.name:
         summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
-        problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
+        problems.append(Problem("member-name-duplicate", name, summary, advise_renaming(joiner)))
     skew = joiner.machine.seconds_ahead_of(survivor.machine)
     if abs(skew) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
@@ -609,10 +630,20 @@ def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
     if release_of(own) == release_of(wanted):
         return []
     summary = f"etcd is {own} here and {wanted} on {survivor.name}."
-    release = f"etcd {shown(release_of(wanted))}"
-    remedy = f"Replace {joiner.image} with an image of {release}" if joiner.image else f"Install {release}"
-    remedy += f" on this host. Leave {survivor.name} at its release until all members have joined."
+    if _serve_together(joiner, survivor):
+        # Each of the two gets this problem. Neither may be told to take the other's release, which would be a downgrade.
+        remedy = "Finish the upgrade of the cluster, one member at a time."
+    else:
+        remedy = advise_release(joiner, shown(release_of(wanted)))
+        remedy += f" Leave {survivor.name} at its release until all members have joined."
     return [Problem("etcd-version-mismatch", joiner.name, summary, remedy)]
+
+
+def _serve_together(first: HostFacts, second: HostFacts) -> bool:
+    if first.api.status is None or second.api.status is None:
+        return False
+    are_healthy = first.api.is_healthy and second.api.is_healthy
+    return are_healthy and first.api.status.cluster_id == second.api.status.cluster_id
 
 
 def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:

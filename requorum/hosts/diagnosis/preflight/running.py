@@ -22,9 +22,7 @@ from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.running import RESERVED_FILES, FailedUrl, RunningEtcd
 from requorum.hosts.facts.network.peers import Outcome
-
-_RESTART = "To apply that, restart one member at a time."
-_NO_RESTART = "That applies from etcd's next start. Requorum could not establish that a restart is safe now."
+from requorum.hosts.launchers.advice import advise_restart
 
 
 def is_in_quorum(facts: HostFacts) -> bool:
@@ -52,7 +50,7 @@ def check_process(facts: HostFacts, *, may_restart: bool) -> list[Problem]:
     running = facts.running
     if running is None:
         return []
-    restart = _RESTART if may_restart and _is_restart_safe(facts) else _NO_RESTART
+    restart = _advise_applying(facts, is_restart_safe=may_restart and _is_restart_safe(facts))
     # These two causes come first, because they also make the client URLs fail.
     if running.is_at_file_limit:
         return [_file_limit_problem(facts, running, restart)]
@@ -68,6 +66,16 @@ def check_process(facts: HostFacts, *, may_restart: bool) -> list[Problem]:
     if running.has_quorum:
         return []  # It reaches its peers, so a proxy is not in its way.
     return _check_proxy(facts, running, restart)
+
+
+def _advise_applying(facts: HostFacts, *, is_restart_safe: bool) -> str:
+    """Return how an edit of etcd's limits or environment takes effect."""
+    if not is_restart_safe:
+        effect = "An edit of the manifest restarts etcd." if facts.advisor.restarts_on_edit else "That takes a restart."
+        return f"{effect} Requorum could not establish that a restart is safe now."
+    if facts.advisor.restarts_on_edit:
+        return "An edit of the manifest restarts etcd, so edit one host at a time."
+    return advise_restart(facts)
 
 
 def find_outdated_kinds(facts: HostFacts) -> tuple[str, ...]:

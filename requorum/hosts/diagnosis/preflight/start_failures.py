@@ -13,10 +13,10 @@ from requorum.etcd.versions import release_of, shown
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.preflight.clocks import clock_of
+from requorum.hosts.diagnosis.preflight.identity import advise_peer_urls
 from requorum.hosts.diagnosis.preflight.space import check_not_full
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import listens_at
-from requorum.hosts.launchers.advice import advise_edit
 
 GONE = "its data is gone"
 _ACCEPTS_NEWER = "next-cluster-version-compatible"
@@ -85,11 +85,15 @@ def port_conflicts(facts: HostFacts) -> list[Problem]:
     if not taken:
         return []
     summary = f"Another process listens on port {' and '.join(map(str, taken))}."
-    holders = (listener for listener in facts.machine.listeners if listener.port in taken)
+    holders = [listener for listener in facts.machine.listeners if listener.port in taken]
     summary += "".join(
         f" Process {listener.pid} ({listener.program}) has port {listener.port}." for listener in holders
     )
-    return [Problem("port-in-use", facts.name, summary, "Find that process and stop it:\n  ss -ltnp")]
+    # It may be another application's etcd, or a proxy that others depend on.
+    remedy = "Stop that program if nothing needs it. Otherwise give it another port."
+    if not holders:
+        remedy += " To find it:\n  ss -ltnp"
+    return [Problem("port-in-use", facts.name, summary, remedy)]
 
 
 def start_obstacles(facts: HostFacts) -> list[Problem]:
@@ -119,9 +123,15 @@ def check_not_older_than_data(facts: HostFacts) -> list[Problem]:
     if facts.conf.get(_ACCEPTS_NEWER) or facts.has_flag(_ACCEPTS_NEWER):
         return []  # The operator has downgraded on purpose.
     summary = f"etcd is {version}, but its data was written by etcd {shown(needed)}. An older release cannot use it."
-    wanted = f"etcd {shown(needed)}"
-    remedy = f"Replace {facts.image} with an image of {wanted}" if facts.image else f"Install {wanted} on this host"
-    return [Problem("etcd-older-than-data", facts.name, summary, f"{remedy}, then rerun. Leave the data as it is.")]
+    remedy = f"{advise_release(facts, shown(needed))} Leave the data as it is, and rerun."
+    return [Problem("etcd-older-than-data", facts.name, summary, remedy)]
+
+
+def advise_release(facts: HostFacts, release: str) -> str:
+    """Return how a host gets another release of etcd. A package does not help if etcd runs from an image."""
+    if facts.image:
+        return f"Replace {facts.image} with an image of etcd {release} on this host."
+    return f"Install etcd {release} on this host."
 
 
 def check_ownership(facts: HostFacts) -> list[Problem]:
@@ -175,16 +185,13 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     conf = facts.conf
     setting = conf.settings.get("initial-advertise-peer-urls")
-    remedy = f"Correct {conf.locate('initial-advertise-peer-urls')}."
-    if not facts.advisor.edits_settings:
-        remedy = advise_edit(facts, {"initial-advertise-peer-urls": ",".join(own.peer_urls)})
     return Problem(
         "peer-url-mismatch",
         facts.name,
         f"{conf.source.place_of(setting)} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
         "but the other members know this one at "
         f"{', '.join(own.peer_urls)}.",
-        remedy,
+        advise_peer_urls(facts, tuple(own.peer_urls)),
     )
 
 
@@ -223,7 +230,8 @@ def check_peer_listener(facts: HostFacts) -> list[Problem]:
     listen = conf.locate("listen-peer-urls")
     advertise = conf.locate("initial-advertise-peer-urls")
     summary = f"{listen} is {conf.effective('listen-peer-urls')}, but {advertise} is {','.join(addresses_of)}."
-    return [Problem("peer-url-mismatch", facts.name, summary, "Give both the same scheme, address and port.")]
+    remedy = f"Check that the advertised URL is the intended one. {advise_peer_urls(facts, conf.peer_urls)}"
+    return [Problem("peer-url-mismatch", facts.name, summary, remedy)]
 
 
 def _find_local_addresses(facts: HostFacts, url: str) -> set[str]:

@@ -19,6 +19,7 @@ from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
+    advise_quota,
     check_quota,
     configured_quota,
     database_bytes,
@@ -30,7 +31,6 @@ from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.quota import operations, rules
 from requorum.hosts.procedures.quota.facts import (
@@ -288,9 +288,7 @@ class RaiseQuota(Repair):
         """Yield the hosts whose quota cannot be edited, and a quota that is still too small."""
         for facts in (self.run.reached[name] for name in self.work.hosts):
             if reason := self._why_not_editable(facts):
-                remedy = f"Set {QUOTA} to {self.quota} on that host by hand. Do not restart etcd. Then rerun."
-                if not facts.advisor.edits_settings:
-                    remedy = advise_edit(facts, {QUOTA: str(self.quota)})
+                remedy = advise_quota(facts, self.quota)
                 yield Problem("quota-not-editable", facts.name, f"Its quota cannot be edited: {reason}", remedy)
         yield from _check_unshrunk_database(self.run)
 

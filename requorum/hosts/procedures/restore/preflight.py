@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
+from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
 from requorum.etcd.bump import Bump, Reason, decide_bump
 from requorum.etcd.restore import Restore
@@ -12,6 +13,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities, release_of
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_snapshot
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
+from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, advise_renaming
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage, stage_of
@@ -55,12 +57,11 @@ def _check_distinct(facts: HostFacts, members: Sequence[HostFacts], coordinator:
     for other in (one for one in members if one.name != facts.name):
         if conf.name == other.conf.name and coordinator.name not in (facts.name, other.name):
             summary = f"{conf.spell('name')} is {conf.name}, the same as on {other.name}."
-            problems.append(
-                Problem("member-name-duplicate", facts.name, summary, f"Set a unique {conf.locate('name')}.")
-            )
+            problems.append(Problem("member-name-duplicate", facts.name, summary, advise_renaming(facts)))
         if shared := sorted(set(conf.peer_urls) & set(other.conf.peer_urls)):
             summary = f"It advertises the peer URL {shared[0]}, as does {other.name}."
-            remedy = f"Set {conf.locate('initial-advertise-peer-urls')} to this host's own address."
+            is_own = host_of(shared[0]) in facts.machine.addresses and not advertises_loopback(facts)
+            remedy = f"Correct it on {other.name}." if is_own else advise_own_peer_url(facts)
             problems.append(Problem("peer-url-duplicate", facts.name, summary, remedy))
     return problems
 

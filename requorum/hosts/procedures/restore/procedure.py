@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
@@ -170,11 +171,14 @@ class RestoreProcedure(Procedure):
         return found.with_plan(BumpPlan(bump)).with_plan(replace(found.plan(RestorePlan), restore=restore))
 
     def _with_alternative(self, found: HostDiagnosis) -> HostDiagnosis:
-        """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
+        """Offer another snapshot for a damaged or missing one. An unfinished restore can continue only with its own."""
         from requorum.run.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 
         run, problems = self.run, self._source.result()[1] if self._source else ()
-        damage = next((one for one in found.problems if one in problems and one.code in DAMAGE_CODES), None)
+        # The problem of a directory lists the snapshots in it already.
+        is_missing = ":" not in run.request.restore and not os.path.exists(run.request.restore)
+        codes = ("snapshot-not-found",) if is_missing else DAMAGE_CODES
+        damage = next((one for one in found.problems if one in problems and one.code in codes), None)
         if damage is None or any(marker.restore for marker in run.own_markers):
             return found
         ids = set(filter(None, map(own_id, run.reached.values())))

@@ -311,7 +311,7 @@ def test_a_lone_member_may_use_every_default_but_a_joiner_needs_a_peer_url() -> 
 def test_the_quota_is_raised_where_it_is_written() -> None:
     survivor = replace(of_size(3 * GIB, leaderless(0)), conf=flagged(f"--quota-backend-bytes {GIB}"))
     [problem] = check_quota(survivor, survivor)
-    assert f"Set --quota-backend-bytes to {8 * GIB} in /etc/systemd/system/etcd.service, line 2." in problem.remedy
+    assert f"In /etc/systemd/system/etcd.service, set `--quota-backend-bytes={8 * GIB}`" in problem.remedy
     assert "\n  systemctl daemon-reload\n" in problem.remedy
     assert problem.remedy.endswith("rerun with --quota SIZE.")
 

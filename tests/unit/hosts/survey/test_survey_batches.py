@@ -13,12 +13,15 @@ from pathlib import Path
 
 import pytest
 
+from requorum.etcd.api.responses import parse_list
 from requorum.hosts.clients.flannel.platform import FlannelPlatform
 from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
 from requorum.hosts.facts.host import STATIC_FACTS, HostFacts, commands
+from requorum.hosts.survey.answers import Answers
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import UnexpectedOutputError
 from requorum.remote.answers import NOT_UNDERSTOOD
+from requorum.remote.result import Output
 from requorum.run.unknown import Needed
 from tests.unit.builders import name
 from tests.unit.etcd.wal_writer import Writer, read_entries
@@ -222,3 +225,11 @@ def test_an_answer_that_is_not_understood_does_not_blame_the_host() -> None:
     assert "did not print the property 'LoadState'" in error.found
     assert "Exit status: 0\nOutput: none" in error.found
     assert error.advice == Needed.SERVICE.explain(NOT_UNDERSTOOD)
+
+
+def test_a_request_that_etcd_is_too_slow_for_is_not_reported_as_a_bug() -> None:
+    output = Output(command="ctl member list", exit=1, stdout="", stderr="Error: context deadline exceeded\n")
+    with pytest.raises(UnexpectedOutputError) as raised:
+        Answers(name(0), {"members": output}, ()).require("members", Needed.QUORUM, parse_list)
+    assert "deadline exceeded" in raised.value.found
+    assert NOT_UNDERSTOOD not in raised.value.advice

@@ -116,4 +116,4 @@ def test_a_wal_without_its_end_accounts_for_nothing(monkeypatch):
 def test_no_restart_is_advised_for_a_member_that_the_quorum_may_need(state, is_advised):
     outcome = recover(state)
     assert "connection-limit" in outcome.codes
-    assert ("restart one member at a time" in flat(outcome.output)) == is_advised
+    assert ("systemctl restart" in flat(outcome.output)) == is_advised

@@ -59,7 +59,7 @@ FULL = leaderless(0, raised())
 def test_reached_quota_is_reported_before_forcing(quota: str) -> None:
     [problem] = check_quota(with_quota(FULL, quota), FULL)
     assert "The database has 2147483648 bytes" in problem.summary
-    assert "-e '$a ETCD_QUOTA_BACKEND_BYTES=8589934592' -e" in problem.remedy
+    assert "`ETCD_QUOTA_BACKEND_BYTES=8589934592`" in problem.remedy
 
 
 @pytest.mark.parametrize("quota", ["8589934592", "-1"])
@@ -73,7 +73,7 @@ def test_quota_flag_overrides_the_variable() -> None:
     host = with_quota(FULL, str(8 * GIB))
     flagged = replace(host, unit=replace(host.unit, exec_start="/usr/bin/etcd --quota-backend-bytes=2147483648"))
     [problem] = check_quota(flagged, flagged)
-    assert "--quota-backend-bytes=8589934592 on etcd's command line" in problem.remedy
+    assert "etcd.service, set `--quota-backend-bytes=8589934592`" in problem.remedy
 
 
 def test_joiner_with_a_small_quota_would_raise_the_alarm_again() -> None:
@@ -108,7 +108,7 @@ def test_joiner_whose_quota_would_stop_all_writes(
     assert [
         f"has {size} bytes, and the quota on this host is 2147483648. With that" in problem.summary for problem in found
     ] == ([True] * refused)
-    assert all("-e '$a ETCD_QUOTA_BACKEND_BYTES=8589934592' -e" in problem.remedy for problem in found)
+    assert all("`ETCD_QUOTA_BACKEND_BYTES=8589934592`" in problem.remedy for problem in found)
 
 
 def test_survivor_above_its_quota_is_refused_only_if_it_will_restart() -> None:
@@ -148,7 +148,7 @@ def test_quota_flag_in_a_variable_that_exec_start_expands(quota: int, refused: b
     line = replace(survivor.unit, exec_start="/usr/bin/etcd $DAEMON_ARGS")
     survivor = replace(survivor, unit=line, conf=conf(0, DAEMON_ARGS=f'"{FLAG}{quota}"'))
     found = check_quota(survivor, survivor)
-    assert ["on etcd's command line" in problem.remedy for problem in found] == [True] * refused
+    assert [f"{PATH}, set `{FLAG}{8 * GIB}`" in problem.remedy for problem in found] == [True] * refused
 
 
 def test_joiner_needs_space_for_the_survivors_data() -> None:
@@ -166,7 +166,7 @@ def test_joiner_needs_space_for_the_survivors_data() -> None:
     [
         ("/var/lib/etcd/member", "mount it at /var/lib/etcd with its contents in a directory `member`"),
         ("/var/lib/etcd/member/wal", "&& mv -T /var/lib/etcd/member/wal.copy /var/lib/etcd/member/wal\n"),
-        ("/log", f"ETCD_WAL_DIR in {PATH} to /log/wal. Make etcd's user the owner of /log"),
+        ("/log", f"Only then set ETCD_WAL_DIR in {PATH} to /log/wal"),
         ("/var/lib/etcd/snapshots", "\n  umount /var/lib/etcd/snapshots"),
     ],
 )
@@ -292,12 +292,12 @@ def test_the_advised_quota_is_set_where_the_member_reads_it():
     start = units.unit(f"ExecStart=/usr/bin/etcd --config-file {units.YAML}")
     host = replace(FULL, conf=units.parsed({units.OWN: start, units.YAML: text}))
     [problem] = check_quota(host, host)
-    assert f"to {8 * GIB} in {units.YAML}, line {len(text.splitlines())}." in problem.remedy
+    assert f"In {units.YAML}, set `quota-backend-bytes: {8 * GIB}`" in problem.remedy
     assert "daemon-reload" not in problem.remedy
 
     host = replace(FULL, conf=units.parsed({units.OWN: units.unit(f"ExecStart=/usr/bin/etcd{units.flags()}")}))
     [problem] = check_quota(host, host)
-    assert f"to {8 * GIB} in {units.OWN}" in problem.remedy
+    assert f"In {units.OWN}, set `{FLAG}{8 * GIB}`" in problem.remedy
     assert "systemctl daemon-reload" in problem.remedy
 
     host = in_container(FULL)

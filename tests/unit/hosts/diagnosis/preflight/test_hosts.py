@@ -148,7 +148,9 @@ def test_name_that_needs_quotes_is_refused_where_it_must_be_written(named: str) 
     """It goes into ETCD_INITIAL_CLUSTER. Found late, it would stop a join after the learner was added."""
     survivor, joiner = (replace(host, conf=conf(n, ETCD_NAME=f'"{named}"')) for n, host in enumerate((FIT, emptied(1))))
     [problem] = check_host(survivor, BACKUP, survivor=FIT.name)
-    assert [replace(problem, host=joiner.name)] == check_joinable(joiner, FIT, ())
+    [of_joiner] = check_joinable(joiner, FIT, ())
+    assert of_joiner.summary == problem.summary
+    assert f"`ETCD_NAME={joiner.name}`" in of_joiner.remedy
     assert f"ETCD_INITIAL_CLUSTER cannot be written without quotes: '{named}'" in str(problem)
     assert problem.code == "member-name-invalid"
     assert (

@@ -108,7 +108,7 @@ def test_a_restart_is_advised_only_if_no_emptied_voter_could_join_the_election(t
     exhausted = replace(leaderless(0), running=RunningEtcd(open_files=1024, file_limit=1024))
     diagnosis = decided(survey(exhausted, leaderless(1), third), Decisions())
     assert not diagnosis.acts
-    assert ("restart one member at a time" in advice(diagnosis)) == is_safe
+    assert ("systemctl restart" in advice(diagnosis)) == is_safe
 
 
 def test_a_member_whose_forced_start_elected_no_leader_is_not_called_unusable():

@@ -392,7 +392,7 @@ def test_cluster_that_was_never_written_to_is_flagged() -> None:
 def test_wrong_peer_url_in_the_settings_does_not_hide_the_member() -> None:
     wrong = replace(stopped(1), conf=conf(1, ETCD_INITIAL_ADVERTISE_PEER_URLS="https://10.9.9.9:2380"))
     found = diagnose(inventory(), survey(leaderless(0), wrong, emptied(2)))
-    refused(found, Verdict.RESTARTABLE, "Correct ETCD_INITIAL_ADVERTISE_PEER_URLS")
+    refused(found, Verdict.RESTARTABLE, "set `ETCD_INITIAL_ADVERTISE_PEER_URLS=http")
 
 
 def known_by_name(**more: str) -> HostFacts:
