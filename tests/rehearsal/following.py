@@ -9,6 +9,7 @@ Example:
 
 from __future__ import annotations
 
+import re
 import shlex
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -36,7 +37,13 @@ def ask(lab: Lab, verb: str, *arguments: str, inventory: Path | None = None) -> 
 
 
 def follow(
-    lab: Lab, screen: Done, *codes: str, by_hand: Mapping[str, Callable[[], object]] | None = None, is_over: bool = True
+    lab: Lab,
+    screen: Done,
+    *codes: str,
+    by_hand: Mapping[str, Callable[[], object]] | None = None,
+    is_over: bool = True,
+    placeholders: Mapping[str, str] | None = None,
+    wait_for_host: Callable[[str], object] | None = None,
 ) -> Done:
     """Follow a screen under the witness, assert that the problems with these codes are gone, and return the last run.
 
@@ -46,12 +53,18 @@ def follow(
     Args:
         by_hand: what the operator does without a command, by the words on the screen that ask for it.
         is_over: the last run must succeed. Otherwise the advice only has to remove these problems.
+        placeholders: the operator's value for each word in the commands that stands for one.
+        wait_for_host: the screen must ask for one host at a time. This waits until a host is back, before the next.
     """
     for code in codes:
         assert f"[{code}]" in screen.output, f"expected [{code}] in:\n{screen.output}"
     for words in by_hand or {}:
         assert flatten(words) in screen.flat, f"expected {words!r} in:\n{screen.output}"
-    witnesses.watch(lab, ["by hand"], partial(_act, lab, screen, list((by_hand or {}).values())))
+    assert not wait_for_host or "one host at a time" in screen.flat, screen.output
+    commands = _list_commands(screen, placeholders or {})
+    witnesses.watch(
+        lab, ["by hand"], partial(_act, lab, screen, list((by_hand or {}).values()), commands, wait_for_host)
+    )
 
     last = screen
     for _ in range(MOST_COMMANDS):
@@ -71,13 +84,38 @@ def follow(
     return last
 
 
-def _act(lab: Lab, screen: Done, by_hand: Sequence[Callable[[], object]]) -> CompletedProcess[str]:
+def _list_commands(screen: Done, placeholders: Mapping[str, str]) -> list[Shell]:
+    """Return the commands that have lines of their own. A line that ends with `&&` is pasted with the next."""
+    output = re.sub(r"&&\n +", "&& ", screen.output)
+    for word, value in placeholders.items():
+        output = output.replace(word, value)
+    return [advice for advice in find_advice(output, ()) if isinstance(advice, Shell) and not advice.is_in_sentence]
+
+
+def _act(
+    lab: Lab,
+    screen: Done,
+    by_hand: Sequence[Callable[[], object]],
+    commands: Sequence[Shell],
+    wait_for_host: Callable[[str], object] | None,
+) -> CompletedProcess[str]:
+    def paste(line: str, host: str) -> None:
+        print(f"on {host}: {line}")
+        lab.run(host, line, timeout=180)
+
     for action in by_hand:
         action()
-    for advice in find_advice(screen.output, ()):
-        if isinstance(advice, Shell) and not advice.is_in_sentence:
-            print(f"on {', '.join(advice.hosts) or 'every host'}: {advice.line}")
-            in_parallel(lambda host, line=advice.line: lab.run(host, line), advice.hosts or lab.hosts)
+    every_host = [host.short for host in lab.hosts]
+    if wait_for_host:
+        for host in every_host:
+            own_lines = [advice.line for advice in commands if host in (advice.hosts or every_host)]
+            for line in own_lines:
+                paste(line, host)
+            if own_lines:
+                wait_for_host(host)
+    else:
+        for advice in commands:
+            in_parallel(partial(paste, advice.line), advice.hosts or every_host)
     # The witness allows the pause that the screen has announced. Nothing claims yet that the cluster works.
     return CompletedProcess([], 1, screen.output.replace("/report.html", ""))
 

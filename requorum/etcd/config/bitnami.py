@@ -13,6 +13,7 @@ from requorum.etcd.config.command import Command, Value
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import given, plain
 
+SCRIPTS = "/opt/bitnami/scripts/"
 ENTRY_SCRIPT = "/opt/bitnami/scripts/etcd/entrypoint.sh"
 RUN_SCRIPT = "/opt/bitnami/scripts/etcd/run.sh"
 """The image's default command. The entry script runs `SETUP_SCRIPT` only before this command."""

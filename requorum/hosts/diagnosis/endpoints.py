@@ -215,7 +215,7 @@ def unserved_urls(name: str, client: ClientState, reached: Iterable[HostFacts], 
 
 
 def _edit_advice(client: ClientState) -> str:
-    return f"Correct {client.path} on that host.\n{client.restart_advice}"
+    return f"On one host at a time, correct {client.path}.\n{client.restart_advice}"
 
 
 def pending_client_work(inventory: Inventory, survey: Survey, listed: MemberList, *, whole: bool) -> list[str]:

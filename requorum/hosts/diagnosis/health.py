@@ -18,6 +18,7 @@ from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import certificate_requests
 from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.hosts.launchers.advice import advise_edit, format_member_list
 from requorum.hosts.launchers.containers import manifest
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
@@ -217,7 +218,7 @@ def loopback_note(facts: HostFacts, listed: Collection[Member]) -> str:
         return ""
     return (
         f"The member advertises only {', '.join(urls)} to clients. A client on another host that takes its endpoints from "
-        "the member list cannot reach it. Add the host's address to advertise-client-urls and listen-client-urls."
+        "the member list cannot reach it."
     )
 
 
@@ -228,6 +229,8 @@ def check_no_extra_initial_members(facts: HostFacts, listed: Collection[Member],
 
 def _extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[Problem]:
     member_hosts = hosts_of(listed, known)
+    edit = {"initial-cluster": format_member_list(listed)}
+    remedy = advise_edit(facts, edit, needs_restart=False) if facts.advisor.edits_settings else ""
     problems = []
     for name, url in facts.conf.initial_cluster:
         if any(url in member.peer_urls for member in listed):
@@ -235,7 +238,6 @@ def _extra_initial_members(facts: HostFacts, listed: Collection[Member], known: 
         if host_of_url(url, facts.name, known) in member_hosts:
             continue  # It is another spelling of a member's URL.
         summary = f"{facts.conf.locate('initial-cluster')} lists {name} ({url}), which is not a member."
-        remedy = "Remove that entry. etcd does not need a restart." if facts.advisor.edits_settings else ""
         problems.append(Problem("initial-cluster-extra", facts.name, summary, remedy))
     return problems
 

@@ -42,7 +42,7 @@ def fence_advice(facts: HostFacts, when: str, line: str) -> str:
     if process_with_detached_files(facts):
         return "Do not stop it yet, because its data exists only in open files. Start no other member."
     stop = facts.advisor.keep_stopped_command(facts)
-    return lines(f"etcd runs outside its service here. {when}, stop it:", command(stop))
+    return lines(f"Requorum cannot fence etcd here. {when}, stop it:", command(stop))
 
 
 def _advise(facts: HostFacts, when: str) -> str:

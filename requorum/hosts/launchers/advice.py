@@ -8,6 +8,7 @@ Take every such remedy from here, instead of writing a command:
     advise_edit(facts, {"listen-peer-urls": "https://192.0.2.1:2380"})  # set a value
     advise_edit(facts, {"force-new-cluster": None})  # remove a setting
     advise_edit(facts, {"initial-cluster": members}, needs_restart=False)  # it matters only at a later start
+    advise_change(facts, "Remove the quotes.", path)  # an edit that is no new value
     advise_restart(facts), advise_start(facts), advise_stop(facts)
 
 Each returns whole sentences, with every command on a line of its own. The commands come from `HostFacts.advisor`.
@@ -15,11 +16,12 @@ Each returns whole sentences, with every command on a line of its own. The comma
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from shlex import quote
 
 from requorum.common import invocation
 from requorum.common.wording import RERUN, command, lines
+from requorum.etcd.api.responses import Member
 from requorum.etcd.config.model import FORCE_FLAG, EtcdConfig
 from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.facts.host import HostFacts
@@ -44,26 +46,31 @@ def advise_edit(facts: HostFacts, edit: Edit, *, needs_restart: bool = True, pla
     """
     if process_with_detached_files(facts):
         return _ONLY_OPEN_FILES
-    conf, advisor = facts.conf, facts.advisor
-    places = dict.fromkeys(_place_of(facts, setting) for setting in edit)
-    place = place or " and ".join(places)
+    place = place or " and ".join(dict.fromkeys(_place_of(facts, setting) for setting in edit))
     instruction = f"In {place}, {describe_values(facts, edit)}."
-    if launcher := launcher_of(conf):
+    if launcher := launcher_of(facts.conf):
         return _advise_observed_edit(facts, launcher, edit, instruction)
+    return advise_change(facts, instruction, place, needs_restart=needs_restart)
 
-    runtime = facts.unit.runtime
+
+def advise_change(facts: HostFacts, instruction: str, place: str, *, needs_restart: bool = True) -> str:
+    """Return an instruction to edit etcd's definition in `place`, with the way to apply it. Prefer `advise_edit`."""
+    if process_with_detached_files(facts):
+        return _ONLY_OPEN_FILES
+    conf, advisor, runtime = facts.conf, facts.advisor, facts.unit.runtime
     if runtime.active_manifest and runtime.active_manifest in place:
         instruction += f" Leave no copy in {runtime.profile.directory}."
         if not _is_running_member(facts):
             return instruction
-        return f"Edit one host at a time, because saving the file restarts etcd. {instruction} {_WAIT}"
+        when = "" if _count_members(facts) == 1 else ", so edit one host at a time"
+        return f"Saving the manifest restarts etcd{when}. {instruction} {_describe_pause(facts)}".strip()
     if _is_running_member(facts) and (needs_restart or advisor.keeps_old_settings):
-        return lines(f"{instruction} Then restart etcd, on one host at a time:", _restart(facts))
+        return f"{instruction} Then restart etcd{_describe_restart(facts)}"
     if facts.api.is_healthy:
         instruction += " etcd needs no restart."
     reload = advisor.reload_command(facts)
-    has_only_plain_files = all(path in conf.texts and not conf.source.needs_reload(path) for path in places)
-    if not reload or (has_only_plain_files and not advisor.keeps_old_settings):
+    is_plain_file = place in conf.texts and not conf.source.needs_reload(place)
+    if not reload or (is_plain_file and not advisor.keeps_old_settings):
         return instruction
     return lines(f"{instruction} Then run:", command(reload))
 
@@ -74,7 +81,7 @@ def advise_restart(facts: HostFacts) -> str:
         return _ONLY_OPEN_FILES
     if not _is_running_member(facts):
         return advise_start(facts)
-    return lines("Restart etcd, on one host at a time:", _restart(facts))
+    return f"Restart etcd{_describe_restart(facts)}"
 
 
 def advise_start(facts: HostFacts) -> str:
@@ -90,6 +97,11 @@ def advise_stop(facts: HostFacts) -> str:
     return lines("Stop etcd and keep it stopped:", command(facts.advisor.keep_stopped_command(facts)), warning)
 
 
+def format_member_list(members: Iterable[Member]) -> str:
+    """Return the value of `initial-cluster` for these members. One that has never started has no name to list."""
+    return ",".join(f"{member.name}={url}" for member in members if member.name for url in member.peer_urls)
+
+
 def describe_values(facts: HostFacts, edit: Edit) -> str:
     """Return an edit as a phrase, such as "set `ETCD_NAME=m0` and remove `--discovery`"."""
     conf = facts.conf
@@ -98,6 +110,8 @@ def describe_values(facts: HostFacts, edit: Edit) -> str:
         name = f"--{setting}" if _is_unread_flag(facts, setting) else conf.spell(setting)
         if value is None:
             phrases.append(f"remove `{name}`")
+        elif line := _find_indirect_line(conf, setting):
+            phrases.append(f"change line {line} so that `{name}` becomes `{value}`")
         elif conf.launch and conf.launch.config_file:
             phrases.append(f"set `{name if conf.source.is_editable else setting}: {value}`")
         elif name == setting:  # Its spelling was not observed.
@@ -107,13 +121,34 @@ def describe_values(facts: HostFacts, edit: Edit) -> str:
     return " and ".join(phrases)
 
 
+def _find_indirect_line(conf: EtcdConfig, setting: str) -> int:
+    """Return the line that gives a setting its value under another name, as a variable of `.env` does; otherwise 0."""
+    written = conf.settings.get(setting)
+    if written is None or not written.line or written.path not in conf.texts:
+        return 0
+    line = "".join(conf.texts[written.path].split("\n")[written.line - 1 : written.line])
+    return 0 if conf.spell(setting).rpartition(".")[2].lstrip("-") in line else written.line
+
+
 def _is_running_member(facts: HostFacts) -> bool:
     return facts.api.is_healthy or (bool(facts.processes) and facts.has_data)
 
 
-def _restart(facts: HostFacts) -> str:
-    may_serve = facts.api.is_healthy or facts.serves_others
-    return lines(command(facts.advisor.restart_command(facts)), _WAIT if may_serve else "")
+def _count_members(facts: HostFacts) -> int:
+    """Return the length of the member list; 0 if the member has not reported it."""
+    return len(facts.api.members.members) if facts.api.members else 0
+
+
+def _describe_pause(facts: HostFacts) -> str:
+    if not (facts.api.is_healthy or facts.serves_others):
+        return ""
+    return "Writes will pause." if _count_members(facts) == 1 else _WAIT
+
+
+def _describe_restart(facts: HostFacts) -> str:
+    """Return what follows the words "restart etcd"."""
+    when = "" if _count_members(facts) == 1 else ", on one host at a time"
+    return lines(f"{when}:", command(facts.advisor.restart_command(facts)), _describe_pause(facts))
 
 
 def _is_unread_flag(facts: HostFacts, setting: str) -> bool:

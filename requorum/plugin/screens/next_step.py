@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from requorum.audit.journal.records import Ended
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
+from requorum.common.parsing.setting_names import is_setting
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.plugin.cluster import cluster_of
@@ -105,11 +106,16 @@ def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, causes: Causes) -> N
     if last.startswith(" ") and last.strip().startswith(invocation.subcommand("")) and not is_continued:
         return NextStep(lines(*before), last.strip())
     # After advice with a command or an option of Requorum, repeating the same command would mislead.
-    if any(invocation.subcommand("") in part or "`--" in part for part in advice or [ended.answer]):
+    if any(invocation.subcommand("") in part or _has_own_option(part) for part in advice or [ended.answer]):
         return NextStep(text)
     if is_check and run.current_diagnosis.verdict is not Verdict.HEALTHY:
         return NextStep(text, preview.command)
     return NextStep(text, invocation.repeated(invocation.typed()))
+
+
+def _has_own_option(advice: str) -> bool:
+    """Return whether advice recommends an option of Requorum, rather than a flag of etcd."""
+    return not all(map(is_setting, re.findall(r"`--([\w-]+)", advice)))
 
 
 def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:

@@ -7,6 +7,7 @@ import re
 import pytest
 
 from requorum.common.problems import ETCD_GUIDE
+from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts import foreign
 from requorum.hosts.launchers.facts.offline import advise_talos
 from requorum.statefulset.rules.traps import check_owner
@@ -15,6 +16,7 @@ from tests.unit.hosts.launchers.facts.discoveries import error_on
 from tests.unit.hosts.launchers.facts.foreign_hosts import add_container, service
 from tests.unit.statefulset.builders import workload
 
+CONTAINER = Container("1", "etcd", "running")
 OWNER = {"controller": True, "kind": "EtcdCluster", "name": "kv"}
 CONTAINERS = {
     "RKE": [{"io.rancher.rke.container.name": "etcd"}],
@@ -27,7 +29,7 @@ ADVICE = {
     "another root directory": lambda: foreign.other_root("a", 7, "/data").remedy,
     "Bitnami's entry script": lambda: foreign.check_command("a", "bitnami/etcd", []).remedy,
     "a command that adds a member": lambda: foreign.check_command("a", "etcd", ["etcdctl member add a"]).remedy,
-    "an entry script that adds a member": lambda: foreign.check_scripts("a", "etcd", "/start.sh").remedy,
+    "an entry script that adds a member": lambda: foreign.check_scripts("a", CONTAINER, "/start.sh").remedy,
     "a wrapper that adds a member": lambda: foreign.check_wrapper("a", "runit", "etcdctl member add a").remedy,
     "an operator's StatefulSet": lambda: next(check_owner(workload(metadata={"ownerReferences": [OWNER]}))).remedy,
     "unsupported settings or versions": lambda: ETCD_GUIDE,

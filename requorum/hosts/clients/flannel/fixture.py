@@ -127,8 +127,8 @@ class FlannelHosts(ClientFixture[Flannel]):
         survivor = self._cluster.survivor.surveyed
         if keys == NO_API:
             return (
-                f"etcd on {survivor.name} does not serve the v2 API, which Flannel needs. "
-                f"From etcd 3.4 on, set {survivor.conf.spell('enable-v2')}=true in {survivor.conf.path}."
+                f"etcd on {survivor.name} does not serve the v2 API, which Flannel needs. etcd 3.4 and 3.5 serve it only "
+                f"if they are started with {survivor.conf.spell('enable-v2')} set to true. Later versions do not have it."
             )
         if keys == NO_NETWORK:
             return f"etcd on {survivor.name} has no Flannel network under {prefix} in its v2 store."

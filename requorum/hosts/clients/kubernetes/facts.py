@@ -47,11 +47,6 @@ def parked_path(component: str) -> str:
     return f"{KUBEADM.parked_directory}/{component}.yaml"
 
 
-def restart_command(component: str) -> str:
-    """Return a command that restarts a component by hand: the kubelet replaces the process."""
-    return f"pkill -f '^[^ ]*{component} '"
-
-
 def log_command(component: str) -> str:
     return f"tail /var/log/pods/kube-system_{component}-*/*/*.log"
 

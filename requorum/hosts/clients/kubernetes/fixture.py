@@ -19,6 +19,7 @@ from requorum.hosts.clients.kubernetes import old_address, operations
 from requorum.hosts.clients.kubernetes.changes import StartComponents
 from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
 from requorum.hosts.clients.kubernetes.verify import Verifier
+from requorum.hosts.diagnosis.control_plane import advise_renewal
 from requorum.hosts.diagnosis.endpoints import (
     check_endpoints_known,
     disagreements,
@@ -30,6 +31,7 @@ from requorum.hosts.diagnosis.preflight.certificates import REPAIR
 from requorum.hosts.diagnosis.preflight.clocks import check_clock
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.facts.client_host import AnyFacts
+from requorum.hosts.facts.pki.kubeadm_pki import API_SERVER
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.roles import Role
@@ -37,7 +39,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.hashes import page_bounds
 from requorum.run.change import Change
 
-RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
+EXPIRED = "kubernetes-certificate-expired"
 
 
 class ControlPlane(ClientFixture[ControlPlaneHost]):
@@ -132,7 +134,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
                     "kubernetes-manifest-copy",
                     name,
                     f"{path} also defines a control plane pod. The kubelet runs it, so the pod could not be stopped.",
-                    f"Move the copy out of the kubelet's directory:\n  mv {shlex.quote(path)} {KUBEADM.aside_directory}/",
+                    "Move the copy away. That can restart the pod, so do it on one host at a time:\n"
+                    f"  mv {shlex.quote(path)} {KUBEADM.aside_directory}/",
                 )
                 for path in state.copies
             ]
@@ -178,15 +181,20 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             return f"Its files still have the old address {address.old}."
         return "Its own certificates are not valid now." if self._left_expired(name) else ""
 
+    def _check_certificates(self, name: str) -> list[Problem]:
+        expired, facts = self._left_expired(name), self._run.reached.get(name)
+        if not expired:
+            return []
+        if facts and (wrong_clock := check_clock(facts)):  # kubeadm would issue useless certificates.
+            return wrong_clock
+        needs_all = any(API_SERVER in description for description in expired)
+        remedy = advise_renewal(facts.ca.kubeadm if facts and not needs_all else None)
+        return [Problem(EXPIRED, name, f"The API server cannot be used: {', and '.join(expired)}.", remedy)]
+
     def obstacles(self, name: str) -> list[Problem]:
         """Return why a host's control plane may not come back or cannot be verified. That does not block a forced start."""
         state = self.surveyed(name)
-        problems = [
-            Problem("kubernetes-certificate-expired", name, f"{expired}. The API server cannot work without it.", RENEW)
-            for expired in self._left_expired(name)
-        ]
-        if problems and name in self._run.reached:  # With a wrong clock, kubeadm would issue useless certificates.
-            problems = check_clock(self._run.reached[name]) or problems
+        problems = self._check_certificates(name)
         problems += [
             Problem(
                 "kubernetes-cannot-verify",
@@ -208,11 +216,18 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             if component not in state.components
         ]
 
+    def manual_tasks(self, name: str) -> list[str]:
+        """Return what is left to do on a host. A step that has renewed etcd's certificates there has named the others."""
+        facts = self._run.reached.get(name)
+        is_repair = any(work.name == REPAIR and name in work.hosts for work in self._cluster.diagnosis.repairs)
+        is_named = is_repair and facts is not None and facts.ca.kubeadm is not None
+        return [str(problem) for problem in self.obstacles(name) if not (is_named and problem.code == EXPIRED)]
+
     def notes(self, name: str) -> list[str]:
         """Return what the operator should know about a host, although it does not block the recovery."""
         state, known = self.surveyed(name), self.addresses
-        # The commands for an old address would disturb the recovery, so they are printed only at its end.
-        obstacles = [problem for problem in self.obstacles(name) if problem.code != old_address.CODE]
+        # The commands for these restart the kubelet. That would disturb the recovery, so they are printed only at its end.
+        obstacles = [problem for problem in self.obstacles(name) if problem.code not in (old_address.CODE, EXPIRED)]
         notes = [f"{problem.summary}\n{problem.remedy}" for problem in (*obstacles, *self.unserved(name))]
         if not self.follows_members(name) and not self.is_stacked(name):
             notes.append(

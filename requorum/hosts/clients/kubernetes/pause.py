@@ -20,10 +20,10 @@ from requorum.hosts.clients.kubernetes.facts import (
     ControlPlaneHost,
     control_plane_of,
     manifest_path,
-    restart_command,
 )
 from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 from requorum.hosts.clients.kubernetes.operations import GRACE_SECONDS
+from requorum.hosts.diagnosis.control_plane import restart_command
 from requorum.hosts.recovery.run import Run
 from requorum.run.change import Change
 from requorum.run.undelete.pause import Pause

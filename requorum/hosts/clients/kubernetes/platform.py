@@ -132,7 +132,7 @@ class KubernetesPlatform(Platform[Run]):
             return tasks
         if bump and bump.clients_to_restart:  # without `masters`, the run itself reports the result of the bump
             tasks.append(Lasting(f"{bump.task}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS))
-        tasks += [str(problem) for name in plane.serving_at_end for problem in plane.obstacles(name)]
+        tasks += [task for name in plane.serving_at_end for task in plane.manual_tasks(name)]
         final = run.hosts(Role.FINAL_MEMBERS)
         absent = [name for name in run.inventory.host_names if name not in final]
         if absent and any(map(plane.is_stacked, plane.hosts)):

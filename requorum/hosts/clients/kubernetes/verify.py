@@ -21,9 +21,9 @@ from requorum.hosts.clients.kubernetes.facts import (
     PIDS,
     ControlPlaneHost,
     log_command,
-    restart_command,
 )
 from requorum.hosts.clients.kubernetes.objects import RESOURCES, Listing, Resource
+from requorum.hosts.diagnosis.control_plane import restart_command
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.remote import harmless
@@ -31,7 +31,7 @@ from requorum.remote import harmless
 Parsed = TypeVar("Parsed")
 
 _INSPECT = f"Read the API server's log on that host, and correct the fault:\n  {log_command(API)}"
-_RESTART = "Restart the control plane on that host:\n  " + "\n  ".join(map(restart_command, COMPONENTS))
+_RESTART = f"Restart the control plane, on one host at a time:\n  {restart_command(*COMPONENTS)}"
 _LIST_SECONDS = 600
 _EXITING_SECONDS = 50
 """The kubelet starts a pod again after 10, 20 and 40 seconds."""

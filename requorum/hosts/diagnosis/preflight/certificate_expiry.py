@@ -8,14 +8,10 @@ from requorum.common.problems import Problem
 from requorum.etcd.tls.certificates import renewal_advice, replacement_advice, validity_problem
 from requorum.etcd.tls.chains import end_of
 from requorum.etcd.tls.pem import certificates_of, is_valid
+from requorum.hosts.diagnosis.control_plane import advise_renewal
 from requorum.hosts.diagnosis.preflight.clocks import clock_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.kubeadm_pki import API_SERVER
-
-_RENEW_WITH_KUBEADM = (
-    "Requorum renews only etcd's certificates. Run this on that host, and then restart its control plane pods:\n"
-    "  kubeadm certs renew all"
-)
 
 
 def check_expiry(host: HostFacts, days: float) -> list[Problem]:
@@ -87,4 +83,4 @@ def _check_control_plane(host: HostFacts, days: float, now: datetime) -> list[Pr
     summary = (
         f"Kubernetes needs new certificates in {', '.join(ending)}. The first {verb} on {first:%Y-%m-%d %H:%M} UTC."
     )
-    return [Problem(code, host.name, summary, _RENEW_WITH_KUBEADM)]
+    return [Problem(code, host.name, summary, advise_renewal(host.ca.kubeadm))]

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from requorum.common.problems import Problem
 from requorum.etcd.api.responses import Member
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_edit, format_member_list
 
 
 def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Problem]:
@@ -39,7 +40,7 @@ def _check_runtime(facts: HostFacts, declared: str) -> list[Problem]:
         summary = f"etcd runs as a {name} ({evidence}), but {other} is also active or enabled."
         remedy = (
             f"A host must have only one etcd. Remove the one that does not run your cluster. If that is {other}, run:\n"
-            f"  systemctl disable --now {other} && systemctl mask {other}"
+            f"  systemctl disable --now {other}"
         )
         problems.append(Problem("runtime-duplicate", facts.name, summary, remedy))
     return problems
@@ -59,22 +60,16 @@ def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[s
     A list that lacks members is normal, because kubeadm writes it once. With the state `existing` it is also harmless.
     """
     conf = facts.conf
-    urls: set[str] = set()
-    entries = []
-    for member in members:
-        urls.update(member.peer_urls)
-        entries += [f"{member.name}={url}" for url in member.peer_urls]
+    urls = {url for member in members for url in member.peer_urls}
     faults = [f"lists {name}, which is not a member" for name, url in conf.initial_cluster if url not in urls]
     if conf.get("initial-cluster-state") != "existing":
         faults.append("makes etcd bootstrap an empty cluster if it ever starts without its data")
     if not faults:
         return []
-    listed = ",".join(entries)
-    return [
-        f"{facts.name}: {conf.path} {' and '.join(faults)}. It was not edited, because that restarts a healthy member. "
-        f"At a quiet time, set {conf.spell('initial-cluster')}={listed} and "
-        f"{conf.spell('initial-cluster-state')}=existing there."
-    ]
+    edit = {"initial-cluster": format_member_list(members), "initial-cluster-state": "existing"}
+    needed = {setting: value for setting, value in edit.items() if conf.get(setting) != value}
+    advice = advise_edit(facts, needed, needs_restart=False)
+    return [f"{facts.name}: etcd's manifest {' and '.join(faults)}. Correct that at a quiet time. {advice}"]
 
 
 def pending_probes(reached: Sequence[HostFacts]) -> list[str]:

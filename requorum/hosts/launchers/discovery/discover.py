@@ -360,13 +360,11 @@ def _check_launch(name: str, remote: Remote, found: Discovered, launch: Launch) 
 
 
 def _check_entry(name: str, remote: Remote, container: Container) -> Problem | None:
-    if foreign.is_single_bitnami(container):
-        return None
     image, data_dir = container.created.image, find_data_dir(container.created)
-    if problem := foreign.check_command(name, image, container.created.words, data_dir=data_dir):
+    if problem := foreign.check_command(name, image, container.created.words, data_dir=data_dir, container=container):
         return problem
     command = foreign.scripts_command(container)
-    return foreign.check_scripts(name, image, _output(remote, command), data_dir) if command else None
+    return foreign.check_scripts(name, container, _output(remote, command)) if command else None
 
 
 def _output(remote: Remote, command: str) -> str:

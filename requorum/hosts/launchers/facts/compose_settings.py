@@ -139,7 +139,8 @@ def _refuse_portainer(host: str, project: Project, files: Files) -> None:
     if not project.files:
         remedy += (
             "The container names no files, so it must be re-created from the copy. That destroys any data outside its "
-            f"volumes. If etcd's data directory is in a volume, run:\n{_recreate(project)} --force-recreate\n"
+            f"volumes. If etcd's data directory is in a volume, run this on one host at a time:\n"
+            f"{_recreate(project)} --force-recreate\n"
         )
     remedy += "Do not redeploy the stack during a recovery. Afterwards, enter any change to the copy in Portainer."
     raise DiscoveryError(Problem("config-missing", host, summary, remedy))
@@ -209,7 +210,8 @@ def _check_same_image(host: str, source: ComposeSource, created: Created) -> tup
     remedy = (
         f"A recovery re-creates the container. To keep etcd's version, first name {created.image} in "
         f"{source.project.files[-1]} or its `.env`.\n"
-        f"If you want the other image, run this on one host at a time:\n{_recreate(source.project)}"
+        f"If you want the other image, run this on one host at a time:\n"
+        f"{_recreate(source.project)}"
     )
     return (Problem("settings-not-applied", host, summary, remedy),)
 

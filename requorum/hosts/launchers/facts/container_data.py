@@ -62,9 +62,10 @@ def data_in_unit(host: str, unit: str, unmounted: Sequence[Unmounted]) -> Proble
     places = " and ".join(directory.path for directory in unmounted)
     summary = f"{unit} keeps etcd's data in {places}, outside the bind mounts and named volumes of its container."
     remedy = (
-        "Do not stop the unit, because that may remove the container and its data. While the container is paused, copy "
-        f"{places} to the host with `docker cp` or `podman cp`, and mount each copy at the same path. "
-        "The copy must have the same layout, and belong to etcd's user. Writes after the copy are not in it."
+        "Do not stop the unit yet, because that may remove the container and its data. On one host at a time, pause the "
+        f"container, and copy {places} to the host with `docker cp` or `podman cp`. The copy must have the same layout, and "
+        "belong to etcd's user. Mount each copy at the same path, and replace the container. "
+        "Do not unpause the old one, because the copy would lack its later writes."
     )
     return Problem("data-in-container", host, summary, remedy)
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.common.shell import shell_script
+from requorum.common.wording import command, lines
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
@@ -64,8 +65,8 @@ _MEMBER_VARIABLES = {"ETCD_LISTEN_PEER_URLS", "ETCD_INITIAL_ADVERTISE_PEER_URLS"
 _CHANGE = "member +(add|remove) "
 _BITNAMI_IMAGE = re.compile(r"(^|/)bitnami[a-z]*[/-]etcd([:@]|$)|:[\d.]+-debian-\d+-r\d+")
 """Matches the image's name, or its kind of tag, which a mirror keeps."""
-_DIRECTLY = (
-    "Requorum can recover it once the container's entrypoint is etcd, with the same data directory and settings."
+_BITNAMI_SETTINGS = (
+    f" Without the scripts, etcd needs `ETCD_DATA_DIR={bitnami.DATA_DIR}`, and its own listen and advertise URLs."
 )
 
 
@@ -119,11 +120,15 @@ def sole_project(found: Discovered) -> Project | None:
     return projects[0] if len(names) == 1 else None
 
 
-def is_single_bitnami(container: Container) -> bool:
-    """Return whether a Compose service runs Bitnami's scripts for one member, which they then leave alone."""
+def find_harmless_scripts(container: Container) -> tuple[str, ...]:
+    """Return the directories of a container's scripts that are known to leave its member and its data alone.
+
+    Bitnami's do so for a single member of a Compose service, also if a shell command calls them.
+    """
     created = container.created
-    is_default = created.words[:2] == (bitnami.ENTRY_SCRIPT, bitnami.RUN_SCRIPT)
-    return bool(container.project) and is_default and not bitnami.has_peers(created.environment)
+    line = " ".join(created.words)
+    has_peers = bitnami.has_peers(created.environment) or "ETCD_INITIAL_CLUSTER=" in line
+    return (bitnami.SCRIPTS,) if container.project and bitnami.RUN_SCRIPT in line and not has_peers else ()
 
 
 def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
@@ -217,42 +222,58 @@ def rootless(host: str, evidence: str) -> Problem:
 
 
 def check_command(
-    host: str, image: str, words: Sequence[str], mounts: Sequence[str] = (), data_dir: str = ""
+    host: str,
+    image: str,
+    words: Sequence[str],
+    mounts: Sequence[str] = (),
+    data_dir: str = "",
+    container: Container | None = None,
 ) -> Problem | None:
     """Return the refusal if the image, the command or the mount points show an entry script that adds or removes members.
 
     It would do so in the middle of a recovery. Without `words`, the image's own command runs. `data_dir` is the data's
     path on the host, if it is known.
     """
+    line = " ".join(words)
+    if re.search(_CHANGE, line):
+        return _script_refusal(host, image, "a command that adds or removes members", data_dir, container)
+    if container and find_harmless_scripts(container):
+        return None
     is_bitnami = _BITNAMI_IMAGE.search(image) or any(f"{path}/".startswith("/bitnami/") for path in mounts)
     is_direct = "etcd" in map(posixpath.basename, words[:2])
-    if bitnami.RUN_SCRIPT in words or (is_bitnami and not is_direct):
-        restore = "Use the image's own `ETCD_START_FROM_SNAPSHOT` setting, as Bitnami documents."
-        return _script_refusal(host, image, "Bitnami's entry script", data_dir, restore)
-    return _script_refusal(host, image, "a command", data_dir) if re.search(_CHANGE, " ".join(words)) else None
+    if bitnami.RUN_SCRIPT not in line and (is_direct or not is_bitnami):
+        return None
+    what = "Bitnami's scripts, which can add members and erase data. Requorum accepts them only for one member under Compose"
+    restore = "Use the image's own `ETCD_START_FROM_SNAPSHOT` setting, as Bitnami documents."
+    return _script_refusal(host, image, what, data_dir, container, restore, _BITNAMI_SETTINGS)
 
 
 def scripts_command(container: Container) -> str:
     """Return the command that prints a container's scripts that change the membership; empty if it starts none."""
     copy = "docker cp -L" if container.engine == "docker" else "podman cp"
-    lines = []
+    checks = []
     for word in " ".join(container.created.words).split()[:6]:
         if posixpath.basename(word) == "etcd":
             break
         if posixpath.basename(word) in SHELLS or not re.fullmatch(r"\.?/[\w./-]+|\w[\w./-]*\.sh", word):
             continue
+        if word.startswith(find_harmless_scripts(container)):
+            continue
         folders = (container.created.directory or "/", *(() if "/" in word else ("/usr/local/bin", "/usr/bin")))
         for path in (posixpath.normpath(posixpath.join(folder, word)) for folder in folders):
             source = shlex.quote(f"{container.id}:{path}")
             read = f"timeout -k 1 10 {copy} {source} - 2>/dev/null | head -c 262144"
-            lines.append(f"! grep -aqE '^[^#]*{_CHANGE}' < <({read}) || echo {shlex.quote(path)}")
+            checks.append(f"! grep -aqE '^[^#]*{_CHANGE}' < <({read}) || echo {shlex.quote(path)}")
     guard = (ENGINE, "docker_is_up || exit 0") if container.engine == "docker" else ()
-    return "\n".join(("#: read the entry script", *guard, *lines)) if lines else ""
+    return "\n".join(("#: read the entry script", *guard, *checks)) if checks else ""
 
 
-def check_scripts(host: str, image: str, output: str, data_dir: str = "") -> Problem | None:
+def check_scripts(host: str, container: Container, output: str) -> Problem | None:
     """Return the refusal if the output of `scripts_command` names a script."""
-    return _script_refusal(host, image, f"the script {output.splitlines()[0]}", data_dir) if output.strip() else None
+    if not output.strip():
+        return None
+    what = f"the script {output.splitlines()[0]}, which can add or remove members"
+    return _script_refusal(host, container.created.image, what, find_data_dir(container.created), container)
 
 
 def check_wrapper(host: str, launcher: str, text: str) -> Problem | None:
@@ -264,12 +285,35 @@ def check_wrapper(host: str, launcher: str, text: str) -> Problem | None:
     return Problem("entry-script-changes-members", host, summary, remedy)
 
 
-def _script_refusal(host: str, image: str, what: str, data_dir: str, restore: str = RESTORE_SNAPSHOT) -> Problem:
-    summary = f"The container of {image} starts etcd through {what}, which adds or removes members by itself."
-    by_hand = advise_by_hand(
-        data_dir, replace="Replace only the failed members, as the image documents.", restore=restore
+def _script_refusal(
+    host: str,
+    image: str,
+    what: str,
+    data_dir: str,
+    container: Container | None,
+    restore: str = RESTORE_SNAPSHOT,
+    settings: str = "",
+) -> Problem:
+    remedy = lines(
+        f"Requorum can recover it once the container's entrypoint is etcd, with the same data directory and settings.{settings}",
+        _advise_new_container(container, data_dir),
+        "Or recover by hand.",
+        advise_by_hand(data_dir, replace="Replace only the failed members, as the image documents.", restore=restore),
     )
-    return Problem("entry-script-changes-members", host, summary, f"{_DIRECTLY} Or recover by hand.\n{by_hand}")
+    return Problem(
+        "entry-script-changes-members", host, f"The container of {image} starts etcd through {what}.", remedy
+    )
+
+
+def _advise_new_container(container: Container | None, data_dir: str) -> str:
+    """Return how an edit of the entrypoint takes effect. It is not known yet whether the member serves."""
+    warning = "" if data_dir else " First make sure that etcd's data is in a volume."
+    text = f"That edit takes a new container. Replace one at a time, and start only a member that was serving.{warning}"
+    project = container.project if container else None
+    if project is None:
+        return text
+    up = f"docker compose {project.options()} up --no-start --no-deps --force-recreate {shlex.quote(project.service)}"
+    return lines(f"{text} For such a member, replace --no-start with -d:", command(up))
 
 
 def _find_distribution(host: str, traces: Mapping[str, Sequence[str]]) -> Problem | None:

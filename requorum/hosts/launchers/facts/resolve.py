@@ -59,7 +59,7 @@ SET_UNIT = (
 )
 _IF_REPROVISIONED = (
     "If the host was reprovisioned, install and configure etcd like on the other members, with its own name and "
-    "addresses. It will then join."
+    "addresses. Do not start it. A recovery then lets it join."
 )
 _OR_LOST = "Or name it with `--lost` to go on without it. Any data left on its disks is then ignored and lost."
 _IF_NODE_REINSTALLED = (
@@ -409,8 +409,8 @@ def _kubeadm(host: str, readings: Sequence[_Reading], found: Discovered) -> Depl
     except ConfigError as error:
         summary = f"The settings of etcd's static pod cannot be determined: {str(error).removesuffix('.')}."
         remedy = (
-            f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest. The manifest of a stopped pod "
-            f"is {KUBEADM.parked} or {KUBEADM.aside}."
+            f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest. That restarts etcd, so take "
+            f"one host at a time. The manifest of a stopped pod is {KUBEADM.parked} or {KUBEADM.aside}."
         )
         raise DiscoveryError(Problem("config-unreadable", host, summary, remedy)) from None
     others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and _is_rival(one, found)]
@@ -561,11 +561,11 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
         remedy = (
             f"If the manifest was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, "
             "and replace that member's name and address in the copy by this host's.\n"
-            "If this cluster's etcd is external, list its hosts under etcd.hosts instead."
+            "If this cluster's etcd is external, list its hosts under etcd.hosts instead.\n"
+            f"If a unit starts etcd here: {SET_UNIT}"
         )
     is_blank = not (found.processes or found.data)
     lost = f"Or rerun with `--lost {host}` to go on without it." if moved else _IF_NODE_REINSTALLED
-    remedy += f"\nIf a unit starts etcd here: {SET_UNIT}"
     return _as_error(Problem("manifest-missing", host, summary, remedy), lost, is_blank=is_blank)
 
 

@@ -14,6 +14,7 @@ from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.maintenance import Maintenance
 from requorum.hosts.changes.restart import KillHung
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_change
 from requorum.hosts.launchers.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
 from requorum.hosts.launchers.facts.runtime import MANIFEST
 from requorum.hosts.launchers.facts.service import NOT_AT_BOOT
@@ -92,7 +93,8 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         return check_data_on_host(facts)
 
     def definition_command(self, facts: HostFacts) -> str:
-        return f"systemctl cat {facts.unit.runtime.short}"
+        runtime = facts.unit.runtime
+        return f"cat {runtime.manifest}" if runtime.manifest else f"systemctl cat {runtime.short}"
 
     def program_advice(self, facts: HostFacts) -> ProgramAdvice:
         """Return advice about the image. Installing a package would not help."""
@@ -140,15 +142,13 @@ def check_unit_loaded(facts: HostFacts) -> list[Problem]:
     unit = facts.unit
     if unit.load in ("loaded", "masked"):
         return []
-    return [
-        Problem(
-            "unit-not-loaded",
-            facts.name,
-            f"{unit.runtime.unit} is {unit.load}.",
-            "Restore whatever runs etcd on this host. Requorum looks for a systemd unit that runs etcd or its "
-            f"container, and for a static pod ({MANIFEST}).",
+    remedy = f"Correct the fault that this shows, and run `systemctl daemon-reload`:\n  systemctl status {unit.runtime.short}"
+    if unit.load == "not-found":
+        remedy = (
+            "Restore whatever runs etcd on this host, without starting it. Requorum looks for a systemd unit that runs "
+            f"etcd or its container, and for a static pod ({MANIFEST})."
         )
-    ]
+    return [Problem("unit-not-loaded", facts.name, f"{unit.runtime.unit} is {unit.load}.", remedy)]
 
 
 def check_unit_enabled(facts: HostFacts, remedy: str = "") -> list[Problem]:
@@ -157,7 +157,8 @@ def check_unit_enabled(facts: HostFacts, remedy: str = "") -> list[Problem]:
     runtime = facts.unit.runtime
     if state not in NOT_AT_BOOT:
         return []
-    unmask = f"systemctl unmask {runtime.short} && " if state.startswith("masked") else ""
+    option = "--runtime " if state == "masked-runtime" else ""
+    unmask = f"systemctl unmask {option}{runtime.short} && " if state.startswith("masked") else ""
     summary = f"etcd does not start at boot: {runtime.unit} is {state}."
     remedy = remedy or f"Run:\n  {unmask}systemctl enable {runtime.short}"
     return [Problem("not-started-at-boot", facts.name, summary, remedy)]
@@ -180,14 +181,14 @@ def check_no_conflicts(facts: HostFacts) -> list[Problem]:
         return []
     pairs = ", ".join(f"--{name} and {variable_of(name)}" for name in conflicts)
     runtime = facts.unit.runtime
-    show = f" This shows the unit's files:\n  systemctl cat {runtime.short}" if facts.advisor.has_own_unit else ""
+    show = f"\nThis shows the unit's files:\n  systemctl cat {runtime.short}" if facts.advisor.has_own_unit else ""
     where = runtime.unit if facts.advisor.has_own_unit else runtime.manifest or facts.conf.path
     return [
         Problem(
             "flag-and-variable",
             facts.name,
             f"{where} sets both {pairs}. From 3.4 on, etcd refuses to start with both.",
-            f"Remove one of each pair.{show}",
+            advise_change(facts, "Remove one of each pair.", where, needs_restart=False) + show,
         )
     ]
 
@@ -202,7 +203,7 @@ def check_force_not_set(facts: HostFacts) -> list[Problem]:
             "config-sets-force",
             facts.name,
             f"{conf.path} sets {conf.spell('force-new-cluster')}.",
-            "Requorum must override it for one start, and can do so only if the assignment has a line of its own.",
+            "Remove the assignment. Requorum has to override it for one start, and cannot do that as it is written.",
         )
     ]
 

@@ -18,6 +18,7 @@ from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.changes.image_pulls import PULL_COMMAND, PULL_OPTION
 from requorum.hosts.changes.service import ReloadUnits, RunEtcd, StartEtcd, StopEtcd
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_change
 from requorum.hosts.launchers.facts.advisor import ProgramAdvice
 from requorum.hosts.launchers.runtimes.base import (
     check_force_not_set,
@@ -151,7 +152,9 @@ class Container(UnitRuntime):
                 "config-quoted-value",
                 facts.name,
                 f"{path}, line {line}, has quotes or spaces around its value: {redact_assignment(assignment)!r}.",
-                f"Remove them. {_engine(facts).title()} passes them to etcd as part of the value.",
+                advise_change(
+                    facts, f"Remove them. {_engine(facts).title()} passes them to etcd as part of the value.", path
+                ),
             )
             for path, line, assignment in env_file.quoted_assignments(facts.conf)
         ]

@@ -143,14 +143,12 @@ class LauncherScripts:
 
     @cached_property
     def _container(self) -> Container | None:
-        """The member's container. Bitnami's scripts are left out, because what they do is known."""
         unit = self._facts.unit
         if self._facts.advisor.is_run_by_kubelet:
             created = Created(command=unit.pod_command, environment=self._facts.conf.environment, mounts=unit.volumes)
             return Container("", "etcd", "unknown", created=created)
         inspected = self._answers.get("container")
-        container = docker.parse(inspected) if inspected else None
-        return None if container and foreign.is_single_bitnami(container) else container
+        return docker.parse(inspected) if inspected else None
 
     @property
     def _host_layout(self) -> Layout:
@@ -172,7 +170,9 @@ class LauncherScripts:
         if self._facts.advisor.is_run_by_kubelet:  # No engine is asked, so only the files on volumes are followed.
             on_host = host_path(path, self._facts.unit.volumes)
             return self._ask(shlex.join(["ask_file", on_host])).get("text", "") if on_host else ""
-        if path not in self._container_texts and self._container:
+        if self._container is None or path.startswith(foreign.find_harmless_scripts(self._container)):
+            return ""
+        if path not in self._container_texts:
             call = shlex.join(["ask_container_file", self._engine, self._container.id, path])
             self._container_texts[path] = self._ask(call).get("text", "")
         return self._container_texts.get(path, "")

@@ -189,10 +189,7 @@ def check_ca_lasts(host: HostFacts, days: int, reached: Mapping[str, HostFacts])
 
 def describe_not_renewed(host: HostFacts, days: int, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return a task for what still expires within `days` once the host has new certificates for etcd."""
-    tasks = [
-        f"On {host.name}, renew what Requorum does not. {problem.summary} {problem.remedy}"
-        for problem in find_not_renewed(host, days)
-    ]
+    tasks = [f"{host.name}: {problem.summary} {problem.remedy}" for problem in find_not_renewed(host, days)]
     return tasks + [
         f"Renew the CA. {problem.summary} See {RENEWAL}." for problem in check_ca_lasts(host, days, reached)
     ]

@@ -24,5 +24,5 @@ def test_a_process_with_the_only_copy_of_its_data_is_not_to_be_stopped():
 def test_a_fence_is_not_offered_for_a_process_without_a_unit():
     outside = replace(emptied(1), unit=unit(STOPPED, load="not-found"), processes=(process(),))
     text = fence_advice(outside, "Now", "requorum recover --fence")
-    assert "runs outside its service" in text
+    assert "cannot fence" in text
     assert "--fence" not in text

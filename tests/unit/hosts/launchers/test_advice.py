@@ -6,11 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_starts_at_boot
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.advice import advise_edit, advise_restart
-from tests.unit.builders import emptied, healthy, leaderless, process, stopped
+from requorum.hosts.launchers.runtimes.static_pod.problems import check_node_service
+from tests.unit.builders import emptied, healthy, leaderless, members, peer, process, stopped
 from tests.unit.hosts.launchers.runtimes import compose_hosts
-from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import configured
+from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import as_pod, configured
 
 EDIT = {"initial-cluster": "m0=https://[2001:db8::1]:2380"}
 ONE_AT_A_TIME = "one host at a time"
@@ -52,3 +54,43 @@ def test_a_member_that_is_stopped_or_empty_is_not_started(facts: HostFacts) -> N
     assert not commands(advise_edit(facts, EDIT))
     assert " up --no-start " in commands(advise_edit(under_compose(facts), EDIT))[0]
     assert "systemctl" not in advise_restart(facts)
+
+
+def test_a_value_from_another_variable_is_named_by_its_line() -> None:
+    service = compose_hosts.host("")
+    texts = {compose_hosts.FILE: "services:\n  etcd:\n    command: etcd --initial-cluster=${MEMBERS}\n"}
+    env_file = compose_hosts.FILE.rpartition("/")[0] + "/.env"
+    conf = service.conf.source.parse(texts | {env_file: "A=1\nMEMBERS=a=http://a:2380\n"})
+    assert f"In {env_file}, change line 2 " in advise_edit(replace(service, conf=conf), EDIT)
+
+
+def test_a_retired_member_in_a_manifest_is_removed_on_one_host_at_a_time() -> None:
+    [problem] = check_no_extra_initial_members(configured(healthy(0)), members(1, 2), {})
+    assert ONE_AT_A_TIME in problem.remedy
+    assert f"`--initial-cluster=m1={peer(1)},m2={peer(2)}`" in problem.remedy
+
+
+def test_a_serving_compose_service_is_not_stopped_for_a_later_recovery() -> None:
+    facts = under_compose(healthy(0))
+    state = replace(facts.unit.runtime.compose, attached=("kv.service",), is_engine_up=False)
+    facts = replace(facts, unit=replace(facts.unit, runtime=replace(facts.unit.runtime, compose=state)))
+    remedies = {problem.code: problem.remedy for problem in facts.advisor.obstacles(facts)}
+    assert remedies["compose-started-by-unit"].startswith("Leave it")
+    assert ONE_AT_A_TIME in remedies["docker-not-running"]
+
+
+@pytest.mark.parametrize(("facts", "first"), [(stopped(0), "systemctl start"), (emptied(0), "mkdir")])
+def test_the_node_service_does_not_start_an_emptied_pod(facts: HostFacts, first: str) -> None:
+    [problem] = check_node_service(as_pod(facts, node="inactive"))
+    assert commands(problem.remedy)[0].startswith(first)
+
+
+def test_a_temporary_mask_needs_its_own_option() -> None:
+    facts = stopped(0)
+    [problem] = check_starts_at_boot(replace(facts, unit=replace(facts.unit, file_state="masked-runtime")))
+    assert commands(problem.remedy) == ["systemctl unmask --runtime etcd && systemctl enable etcd"]
+
+
+def test_the_definition_of_a_pod_is_its_manifest() -> None:
+    facts = configured(healthy(0))
+    assert facts.advisor.definition_command(facts) == "cat /etc/kubernetes/manifests/etcd.yaml"

@@ -16,6 +16,7 @@ from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.service import EnableEtcd
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_change
 from requorum.hosts.launchers.containers.docker import DOCKER, FORCE
 from requorum.hosts.launchers.facts.advisor import ManualStep
 from requorum.hosts.launchers.facts.compose_settings import not_applied
@@ -112,7 +113,8 @@ class Compose(Runtime):
         try:
             force_changes(facts, _source(facts).project.service)
         except ConfigError as error:
-            problems.append(Problem("config-sets-force", facts.name, str(error), "Remove that setting, then rerun."))
+            remedy = advise_change(facts, "Remove that setting.", facts.conf.path, needs_restart=False)
+            problems.append(Problem("config-sets-force", facts.name, str(error), remedy))
         return problems + self.restart_obstacles(facts)
 
     def image_problems(self, facts: HostFacts) -> list[Problem]:
@@ -128,7 +130,10 @@ class Compose(Runtime):
         """Return a problem if Docker is not up. Its start is left to the operator, because it starts other services."""
         if facts.unit.runtime.compose.is_engine_up:
             return []
-        steps = [ManualStep("systemctl restart docker", "Start Docker, which also starts its other containers.")]
+        reason = "Start Docker, which also starts its other containers."
+        if facts.api.is_healthy:
+            reason = "Restart Docker. That restarts etcd, which is serving, so take one host at a time."
+        steps = [ManualStep("systemctl restart docker", reason)]
         if lacks_usable_data(facts) and not self.is_disabled(facts):
             reason = "etcd has no usable data here and could bootstrap an empty cluster, so it must not start."
             steps.insert(0, ManualStep(self.keep_stopped_command(facts), reason))
@@ -145,9 +150,10 @@ class Compose(Runtime):
         state = facts.unit.runtime.compose
         if state.restart in ("always", "unless-stopped") or state.launchers:
             return ""
+        update = f"docker update --restart=always {shlex.quote(facts.unit.runtime.container)}"
         return (
             f"Docker does not start etcd at boot, because its container's restart policy is `{state.restart}`. Unless "
-            f"something else starts it, give the service `restart: always` and run `{self.restart_command(facts)}`."
+            f"something else starts it, give the service `restart: always` and run `{update}`, which restarts nothing."
         )
 
     def is_disabled(self, facts: HostFacts) -> bool:
@@ -194,11 +200,12 @@ def _check_no_launcher(facts: HostFacts) -> list[Problem]:
     """
     state, problems = facts.unit.runtime.compose, []
     for unit in dict.fromkeys((*state.launchers, *state.attached)):
+        when = "Leave it while the cluster serves. Before a recovery," if facts.api.is_healthy else "For the recovery,"
         if unit in state.attached:
-            remedy = f"Stop and disable it, which stops all its services:\n  systemctl disable --now {unit}"
+            remedy = f"{when} stop and disable it, which stops all its services:\n  systemctl disable --now {unit}"
         else:
-            remedy = f"Disable it, which stops nothing:\n  systemctl disable {unit}"
+            remedy = f"{when} disable it, which stops nothing:\n  systemctl disable {unit}"
         summary = f"{unit} runs Compose on etcd's project, and would start etcd in spite of a fence."
-        remedy += f"\nAfter the recovery, run:\n  systemctl enable --now {unit}"
+        remedy += f"\nAfter the recovery, run `systemctl enable --now {unit}` on one host at a time."
         problems.append(Problem("compose-started-by-unit", facts.name, summary, remedy))
     return problems

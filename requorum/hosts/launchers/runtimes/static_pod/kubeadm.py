@@ -16,6 +16,7 @@ from requorum.hosts.changes.backup import SavePodLog
 from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.maintenance import Maintenance
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.advice import advise_change
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.runtime import KUBEADM_LOG_COMMAND
@@ -161,7 +162,7 @@ def _check_forcible(facts: HostFacts) -> list[Problem]:
     try:
         _ = facts.has_data and with_force(facts.conf.text, facts.conf.path)
     except ConfigError as error:
-        remedy = f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest."
+        remedy = advise_change(facts, "Correct that.", facts.unit.runtime.manifest)
         return [Problem("manifest-not-editable", facts.name, str(error), remedy)]
     return []
 

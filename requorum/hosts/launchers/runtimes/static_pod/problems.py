@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.manifest import ManifestError
+from requorum.hosts.launchers.facts.advisor import ManualStep
 from requorum.hosts.launchers.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
+from requorum.hosts.launchers.runtimes.base import format_steps
 
 
 def manifest_missing(facts: HostFacts) -> Problem:
@@ -29,7 +32,7 @@ def manifest_missing(facts: HostFacts) -> Problem:
         "Find the manifest:\n"
         "  grep -rl 'name: master-etcd' /etc/origin /root /home\n"
         f"{move}\n"
-        "If there is none, copy it from another master and change the address after --endpoints to this host's. "
+        "If there is none, use another master's as FILE, and change the address after --endpoints to this host's. "
         "Otherwise the liveness probe kills this etcd whenever that master is down.\n"
         "Do not unmask or start etcd.service. That would be a second etcd.",
     )
@@ -47,7 +50,8 @@ def check_single_manifest(facts: HostFacts, *, node: str, installer: str) -> lis
             "manifest-duplicate",
             facts.name,
             f"{path} is a second etcd manifest. The {node} runs every file in that directory.",
-            f"If {path} is a copy of {profile.manifest}, move it out of {profile.directory}.",
+            f"If {path} is a copy of {profile.manifest}, move it out of {profile.directory}. "
+            "That can restart etcd, so do it on one host at a time.",
         )
         for path in runtime.strays
     ]
@@ -84,7 +88,12 @@ def check_node_service(facts: HostFacts) -> list[Problem]:
     if runtime.node == "active":
         return []
     summary = f"{runtime.unit} is {runtime.node}. Only this service starts and stops static pods."
-    return [Problem("node-service-inactive", facts.name, summary, f"Run:\n  systemctl start {runtime.unit}")]
+    steps = [ManualStep(f"systemctl start {runtime.unit}")]
+    if lacks_usable_data(facts) and runtime.runs_at_boot:
+        reason = "etcd has no usable data here and could bootstrap an empty cluster, so its manifest is moved first."
+        move = f"mkdir -p {ASIDE_DIRECTORY} && mv --backup=numbered -T {runtime.manifest} {ASIDE}"
+        steps.insert(0, ManualStep(move, reason))
+    return [Problem("node-service-inactive", facts.name, summary, format_steps(steps))]
 
 
 def check_probe_removable(facts: HostFacts) -> list[Problem]:
@@ -98,7 +107,8 @@ def check_probe_removable(facts: HostFacts) -> list[Problem]:
                 facts.name,
                 f"The liveness probe cannot be removed from {facts.unit.runtime.manifest}, {error}.",
                 "Correct this in a copy outside the manifest directory, then move the copy over the manifest. "
-                "That restarts the pod, so do not do it while an etcd that has lost its data runs on another host.",
+                "That restarts the pod, so take one host at a time, and do not do it while an etcd that has lost its data "
+                "runs on another host.",
             )
         ]
     return []

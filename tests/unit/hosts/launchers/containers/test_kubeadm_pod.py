@@ -109,7 +109,7 @@ def test_moved_manifest_is_located(host: FakeSystemdHost, moved: str, is_running
         host.process(7, "/kubepods/x")
     error = error_on(host)
     assert (error.problem.code, error.is_blank) == ("manifest-missing", False)
-    assert f"\n  mv {moved} {HOME if is_running else KUBEADM.aside}\n" in error.problem.remedy
+    assert f"  mv {moved} {HOME if is_running else KUBEADM.aside}" in error.problem.remedy.splitlines()
 
 
 def test_manifest_from_before_an_upgrade_is_not_recommended(host: FakeSystemdHost) -> None:

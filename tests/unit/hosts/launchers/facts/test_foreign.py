@@ -10,7 +10,8 @@ import pytest
 from requorum.cli.init.draft import DraftHost
 from requorum.cli.init.from_host import draft_from_host
 from requorum.etcd.config.compose.project import Created
-from requorum.hosts.launchers.facts.foreign import check_command
+from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.facts.foreign import check_command, scripts_command
 from requorum.hosts.launchers.facts.offline import find_data_dir
 from requorum.inventory import Ssh
 from requorum.inventory.init_errors import MemberListError
@@ -171,6 +172,27 @@ def test_bitnami_is_refused(host: FakeSystemdHost, runner: str) -> None:
 )
 def test_only_a_command_that_changes_members_is_refused(image: str, words: list[str], is_refused: bool) -> None:
     assert bool(check_command("h", image, words)) is is_refused
+
+
+@pytest.mark.parametrize(
+    ("before", "members", "is_refused"),
+    [
+        ("chown -R etcd /bitnami", "a=http://a:2380", False),
+        ("chown -R etcd /bitnami", "a=http://a:2380,b=http://b:2380", True),
+        ("export ETCD_INITIAL_CLUSTER=$ALL", "", True),
+        ("etcdctl member remove 1", "", True),
+    ],
+)
+def test_a_shell_may_call_bitnamis_scripts_for_a_single_member(before: str, members: str, is_refused: bool) -> None:
+    words = (BITNAMI[0], "bash", "-c", f"{before}\nexec {' '.join(BITNAMI)}")
+    created = Created(command=words, environment={"ETCD_INITIAL_CLUSTER": members})
+    container = Container("1", "kv", "running", created=created, labels=service("etcd"))
+    problem = check_command("h", "bitnami/etcd:3.5", words, container=container)
+    assert bool(problem) is is_refused
+    if problem:
+        assert " up --no-start --no-deps --force-recreate etcd\n" in problem.remedy
+    else:
+        assert scripts_command(container) == ""
 
 
 def test_a_mirror_of_bitnami_is_recognized_by_its_mount_point(host: FakeSystemdHost) -> None:

@@ -115,4 +115,5 @@ def test_harmful_initial_cluster_of_a_running_pod_is_reported() -> None:
     assert tasks("existing", *listed, other) == ""
     assert "bootstrap an empty cluster" in tasks("new", *listed)
     assert "which is not a member" in tasks("existing", other)
-    assert "--initial-cluster=later=https://192.0.2.99:2380 " in tasks("existing", other)
+    assert "`--initial-cluster=later=https://192.0.2.99:2380`" in tasks("existing", other)
+    assert "not edited" not in tasks("new", *listed), "a repair may have edited another setting"

@@ -161,6 +161,10 @@ def test_the_other_certificates_and_the_kubeconfigs_are_named(joiner: Node) -> N
     (problem,) = [found for found in certificate_expiry.check_expiry(host, 30) if found.code == "certificate-expiring"]
     assert f"in {PKI}/apiserver.crt, /etc/kubernetes/scheduler.conf. " in problem.summary
     (task,) = describe_not_renewed(host, 30, {})
-    assert problem.remedy.endswith("\n  kubeadm certs renew all")
+    renew, restart, copy = (line for line in problem.remedy.splitlines() if line.startswith("  "))
+    assert renew.startswith("  for name in apiserver front-proxy-client admin.conf scheduler.conf; do kubeadm ")
+    assert "kube-apiserver|kube-controller-manager|kube-scheduler" in restart
+    assert "--nslist net" in restart, "the control planes of other clusters may run on the node"
+    assert "~/.kube/config" in copy
     assert task.endswith(problem.remedy)
     assert describe_not_renewed(host, 5, {}) == []
