@@ -87,6 +87,7 @@ def follow(
 def _list_commands(screen: Done, placeholders: Mapping[str, str]) -> list[Shell]:
     """Return the commands that have lines of their own. A line that ends with `&&` is pasted with the next."""
     output = re.sub(r"&&\n +", "&& ", screen.output)
+    output = re.sub(r"\n +\S+ \(revision \d+.*", "", output)  # The description of a snapshot is indented too.
     for word, value in placeholders.items():
         output = output.replace(word, value)
     return [advice for advice in find_advice(output, ()) if isinstance(advice, Shell) and not advice.is_in_sentence]

@@ -9,6 +9,7 @@ import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LOST, assert_never_forced, change_a_value, edited, empty, healthy_with_writes, stop
 from tests.rehearsal.member_logs import assert_explained
 from tests.rehearsal.quotas import QUOTA, assert_complete, assert_repaired, metric, out_of_space
@@ -76,3 +77,12 @@ def test_a_forced_start_under_both_alarms_is_resumed(lab3: Lab) -> None:
     assert killed.returncode == -9, killed.stdout
     assert_repaired(run(lab3), "unfinished", "The CORRUPT alarm is disarmed", "drop all old revisions", "3 of 3")
     assert_complete(lab3, writes)
+
+
+@pytest.mark.follows("alarm-corrupt")
+def test_the_advice_of_a_check_replaces_the_member_that_differs(past3: Lab) -> None:
+    writes = healthy_with_writes(past3)
+    change_a_value(past3, "etcd-2")
+    raise_corrupt(past3)
+    follow(past3, ask(past3, "check"), "alarm-corrupt")
+    assert_complete(past3, writes)

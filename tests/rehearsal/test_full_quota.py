@@ -12,6 +12,7 @@ from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
 from tests.rehearsal.client_load import Load
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, refused
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
@@ -125,3 +126,11 @@ mv /etc/kubernetes/new {MANIFESTS}/etcd.yaml"""
     assert_quota(lab, 4 << 30)
     assert writer.missing(writes, writer.read_all(lab, "cp-1")) == []
     assert_control_plane(lab, objects)
+
+
+@pytest.mark.follows("alarm-nospace", "quota-full")
+def test_the_advice_of_a_check_raises_a_quota_that_live_data_fills(past3: Lab) -> None:
+    writes = out_of_space(past3, is_live=True)
+    follow(past3, ask(past3, "check"), "alarm-nospace", "quota-full")
+    assert_quota(past3, RAISED)
+    assert_complete(past3, writes)

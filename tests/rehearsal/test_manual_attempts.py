@@ -13,6 +13,7 @@ import pytest
 from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
 from lab.parallel import in_parallel
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, inventory_with_survivor, put, stop
 from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
@@ -168,3 +169,11 @@ def test_flag_is_left_in_the_manifest_of_kubeadm(labs: Callable[..., Lab]) -> No
     done = run(lab, "--survivor", "cp-0.example.com", "--accept-loss")
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["2 separate histories"])
     assert_control_plane(lab, objects)
+
+
+@pytest.mark.follows("forced-by-hand")
+def test_the_advice_of_a_check_removes_a_flag_before_it_takes_effect(past3: Lab) -> None:
+    for host in past3.hosts:
+        past3.run(host, IN_CONF)
+    follow(past3, ask(past3, "check"), "forced-by-hand")
+    assert left_behind(past3) == []

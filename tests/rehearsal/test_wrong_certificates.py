@@ -15,11 +15,12 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from lab import Lab, wait
+from lab import Lab, pki, wait
 from lab.writer import Write, Writer
 from requorum.etcd.tls.certificates import names_in
 from requorum.etcd.tls.pem import is_valid
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import reissue_certificates, stop
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
 from tests.rehearsal.member_logs import assert_explained
@@ -247,3 +248,14 @@ def test_expiring_certificates_are_renewed_while_a_client_writes(past3: Lab, tmp
     assert "certificate-expiring" not in run(past3, "checks/").output
     assert_cluster_complete(past3, writes)
     assert left_behind(past3) == []
+
+
+@pytest.mark.follows("certificate-expired", "certificate-untrusted", "certificate-expiring")
+def test_the_advice_of_a_check_replaces_and_renews_certificates(past3: Lab, tmp_path: Path) -> None:
+    pki.make_ca(tmp_path / "foreign")
+    reissue_certificates(past3, "etcd-0", ends=timedelta(days=10))
+    follow(past3, ask(past3, "check"), "certificate-expiring")
+    stop(past3, ALL[1:])
+    reissue_certificates(past3, "etcd-1", ["peer"], ends=PAST)
+    reissue_certificates(past3, "etcd-2", ["peer"], ca=tmp_path / "foreign")
+    follow(past3, ask(past3, "check"), "certificate-expired", "certificate-untrusted")
