@@ -8,6 +8,10 @@ _ROOM = 256 << 20
 _LARGEST_REQUEST = 3 << 19
 """The default of `max-request-bytes`."""
 _SMALLEST_SUGGESTION = 64 << 20
+_LARGEST_RECOMMENDED = 8 << 30
+"""etcd accepts a larger quota, but logs a warning."""
+WARNING_SHARE = 0.8
+"""A database with this share of its quota is nearly full."""
 
 
 def has_room(size: int, quota: int) -> bool:
@@ -21,5 +25,15 @@ def can_keep_history(size: int, quota: int) -> bool:
 
 
 def suggest_quota(size: int) -> int:
-    """Return the next power of two that leaves room for half as much data again."""
-    return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
+    """Return the next power of two that leaves room for half as much data again, or etcd's limit if that is enough."""
+    quota = max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
+    if size < WARNING_SHARE * _LARGEST_RECOMMENDED:
+        return min(quota, _LARGEST_RECOMMENDED)
+    return quota
+
+
+def warn_of_quota(quota: int) -> str:
+    """Return the warning that goes with the advice to set this quota; empty if it needs none."""
+    if quota <= _LARGEST_RECOMMENDED:
+        return ""
+    return "That quota is above the 8 GiB that etcd recommends. Check that each member has as much memory."

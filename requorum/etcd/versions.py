@@ -45,6 +45,12 @@ class Capabilities:
     """`--force-new-cluster` survives a WAL that adds a learner (etcd issue 12285)."""
     saves_index_early: bool
     """The consistent index can be saved before the write that it covers."""
+    defragments_unsafely: bool
+    """An online defragmentation commits the latest writes without their consistent index (etcd PR 14733).
+
+    After a crash during it, the member applies them again, and differs from the others. Under the NOSPACE alarm there
+    are no puts to apply again.
+    """
     stores_promotions: bool
     """A learner's promotion is written to the database, from which 3.6 loads the member list."""
     has_etcdutl: bool
@@ -100,6 +106,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "has_learners": (_Range((3, 4)),),
     "forces_with_learner": (_Range((3, 4, 14)),),
     "saves_index_early": (_Range((3, 5), (3, 5, 3)),),
+    "defragments_unsafely": (_Range((3, 5), (3, 5, 6)),),
     "stores_promotions": (_Range((3, 4), (3, 5, 1)), _Range((3, 5, 20))),
     "has_etcdutl": (_Range((3, 5)),),
     "needs_etcdutl": (_Range((3, 6)),),

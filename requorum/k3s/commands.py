@@ -17,7 +17,7 @@ from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.wording import command, lines
-from requorum.etcd.alarms import NOSPACE, can_keep_history, suggest_quota
+from requorum.etcd.alarms import NOSPACE, can_keep_history, suggest_quota, warn_of_quota
 from requorum.etcd.api.member_names import member_names
 from requorum.etcd.versions import release_of
 from requorum.inventory import Inventory
@@ -54,6 +54,23 @@ def advise_rancher(survey: Survey, *, restores: bool) -> str:
     return (
         "Rancher manages this cluster, and may restart its servers. Change nothing there until you have finished here."
     )
+
+
+def advise_on_quota(survey: Survey, quota: int) -> str:
+    """Return how to raise the quota of a serving cluster."""
+    advice = ["To raise it, run these on one server at a time. Wait until its Node is Ready before you go on."]
+    if len(survey.servers) < 3:
+        advice.append("Kubernetes's API is down during each restart.")
+    for server in survey.servers.values():
+        if server.is_serving:
+            restart = f"systemctl restart {server.settings.unit}"
+            advice.append(format_block(server.name, [*_configure(server, QUOTA, str(quota)), restart]))
+    return lines(*advice)
+
+
+def advise_stop(server: Server) -> str:
+    """Return the block that stops a server's etcd; empty if it does not run."""
+    return format_block(server.name, _stop(server))
 
 
 @dataclass(frozen=True)
@@ -114,7 +131,9 @@ class Instructions:
         for server in self._servers(self.work.renewals):
             blocks.append(format_block(server.name, [f"systemctl restart --no-block {server.settings.unit}"]))
         # A renewed member refuses the expired certificates of its peers, so they cannot take turns.
-        purpose = f"Restart {', '.join(self.work.renewals)}, which renews the certificates. The API is down meanwhile."
+        purpose = f"Restart {', '.join(self.work.renewals)}, which renews the certificates."
+        if not self.survey.groups:
+            purpose += " The API is down meanwhile."
         return Stage(purpose, [*blocks, self._plan_again()])
 
     def _clean_up(self) -> Stage:
@@ -212,7 +231,10 @@ class Instructions:
             requests.append(f"(end=$((SECONDS + 120)); until {request}; do {pause}; done)")
         purpose = "The database is below every server's quota, so disarm the alarm."
         if work.enlarged:
-            purpose = "Restart the servers with a larger quota, and disarm the alarm. This deletes nothing."
+            purpose = lines(
+                "Restart the servers with a larger quota, and disarm the alarm. This deletes nothing.",
+                warn_of_quota(self._new_quota),
+            )
         return Stage(purpose, [*blocks, format_block(self._anchor.name, requests), self._plan_again()])
 
     def _start(self) -> Stage:
@@ -380,7 +402,11 @@ class Instructions:
     def _provide_quota(self, server: Server) -> list[str]:
         if can_keep_history(self.work.size, server.settings.quota):
             return []
-        return _configure(server, QUOTA, str(self.inventory.decisions.quota or suggest_quota(self.work.size)))
+        return _configure(server, QUOTA, str(self._new_quota))
+
+    @property
+    def _new_quota(self) -> int:
+        return self.inventory.decisions.quota or suggest_quota(self.work.size)
 
     # The commands for the control node
 
@@ -458,6 +484,8 @@ def _save_snapshot(server: Server) -> str:
     words.append(f"--data-dir={settings.data_dir}")
     if settings.config_file != settings.distribution.config_file:
         words.append(f"--config={settings.config_file}")
+    if settings.s3_location:  # The command reads the server's settings, and would fail for as long as S3 is down.
+        words.append("--etcd-s3=false")
     # In newer releases, this command asks the running server, and has to be told of an unusual port.
     has_server_flag = release_of(server.version.removeprefix("v")) >= (1, 30)
     if has_server_flag and settings.port not in ("6443", settings.distribution.join_port):

@@ -17,7 +17,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.tls.clocks import check_offset
 from requorum.etcd.versions import release_of
 from requorum.inventory import Inventory
-from requorum.k3s.commands import advise_rancher, format_block
+from requorum.k3s.commands import advise_rancher, advise_stop, format_block
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey
 from requorum.k3s.histories import plan_command
@@ -75,17 +75,25 @@ def _check_server(server: Server) -> Problem | None:
     # The server looks emptied, although its disk may have the newest data.
     if server.unmounted:
         summary = f"etcd's data belongs on {', '.join(server.unmounted)}, which is not mounted."
-        return Problem("data-inaccessible", name, summary, f"Stop {settings.unit} there, and mount that disk.")
+        remedy = lines(
+            "Mount that disk while the server is stopped.",
+            f"The mount hides the present {settings.server_dir}/db, so copy that first." if server.has_data else "",
+            advise_stop(server),
+        )
+        return Problem("data-inaccessible", name, summary, remedy)
     if settings.forced_by:
         summary = f"`{settings.forced_by}` is set, so every start acts like etcd's force-new-cluster."
-        return Problem(
-            "config-sets-force", name, summary, f"Remove it from {settings.unit} and {settings.config_file}."
+        remedy = (
+            f"Remove it from {settings.config_file}, {settings.config_file}.d, {settings.unit_file} or that unit's "
+            "environment file. Then run `systemctl daemon-reload`, which restarts nothing."
         )
+        return Problem("config-sets-force", name, summary, remedy)
     authorities = [f"{name}.crt" for name in server.expired if name.endswith("-ca")]
     if authorities:
         summary = f"etcd's CA has expired: {', '.join(authorities)} in {settings.server_dir}/tls/etcd."
         remedy = (
-            f"No restart renews a CA. See `certificate rotate-ca` in the documentation of {settings.distribution.name}."
+            f"No restart renews a CA. See `certificate rotate-ca` in the documentation of {settings.distribution.name}. "
+            "That command works only while etcd still accepts the server's writes."
         )
         return Problem("certificate-expired", name, summary, remedy)
     if server.needs_renewal:  # That is why it could not be asked.
@@ -140,14 +148,16 @@ def find_obstacle(copy: Copy, serving: Sequence[Server]) -> Problem | None:
         return Problem("listen-address-missing", server.name, summary, remedy, flags, Evidence.CONFLICTING_DATA)
     if server.unit_state == "active":  # Its start is over.
         return _check_space(server, SEGMENT)
-    return check_room_to_start(server, serving)
-
-
-def check_room_to_start(server: Server, serving: Sequence[Server] = ()) -> Problem | None:
-    """Return a problem if a server with data lacks the room for a start, while these others serve."""
+    # A start defragments the database into a second file.
+    needed = SEGMENT + copy.inspection.database.bytes_in_use
     # It compares its certificates with the cluster's. Unless another server sends those, it reads a copy of its database.
     can_ask = server.settings.token and any(map(server.joins, serving))
-    return _check_space(server, SEGMENT if can_ask else max(SEGMENT, server.database_bytes))
+    return _check_space(server, needed if can_ask else max(needed, server.database_bytes))
+
+
+def check_room_to_start(server: Server) -> Problem | None:
+    """Return a problem if a server lacks the room to copy or defragment its database at a restart."""
+    return _check_space(server, max(SEGMENT, server.database_bytes))
 
 
 def _check_space(server: Server, needed: int) -> Problem | None:
@@ -160,11 +170,8 @@ def _check_space(server: Server, needed: int) -> Problem | None:
 def check_joiner(server: Server, serving: Sequence[Server], database_size: int) -> list[Problem]:
     """Return why a server cannot take the cluster's data. Its old data stays on the same disk."""
     problems = []
-    # etcd allocates the current file of its WAL and the next one.
-    needed = database_size + 2 * SEGMENT
-    if not serving:  # The first start after a restore makes a temporary copy of the database.
-        needed += database_size
-    lack_of_space = _check_space(server, needed)
+    # The start defragments the database into a second file. etcd allocates the current file of its WAL and the next one.
+    lack_of_space = _check_space(server, 2 * database_size + 2 * SEGMENT)
     if lack_of_space:
         problems.append(lack_of_space)
     # A reinstalled host may have got another release. A version that is unknown is not compared.

@@ -115,10 +115,11 @@ def _choose_spare(spares: Sequence[Copy], written: Sequence[Copy], consent: Cons
     best = ahead[0]
     contrast = f"the members are at revision {revision}" if written else "no server has data in its data directory"
     flags = flags_for(LossKind.ORIGINAL_DATA, best.server.name)
+    searched = (best.server.settings.server_dir, best.server.settings.snapshot_dir)
     remedy = lines(
         "If a restore is under way, repeat its `plan` command with `--restore`. Otherwise, to restore this data, run:",
         plan_command(flags),
-        f"If you do not want it, move it out of {best.server.settings.server_dir}.",
+        f"If you do not want it, move it to a directory outside {' and '.join(filter(None, searched))}.",
     )
     code = "backup-data-lost" if best.path == best.server.snapshot else "misplaced-data"
     summary = f"{best.path} has data up to revision {best.inspection.highest_revision}, but {contrast}."

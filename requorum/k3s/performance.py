@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
-from requorum.k3s.commands import ask_gateway, format_block
+from requorum.k3s.commands import advise_on_quota, ask_gateway, format_block
 from requorum.k3s.copies import Copies
 from requorum.k3s.facts import Server, Survey
 from requorum.offline.backups.snapshot_file import SnapshotError
@@ -23,6 +23,7 @@ _MAINTENANCE_SECONDS = 600
 class ServerMember(Member):
     remote: Remote
     server: Server
+    survey: Survey
     copies: Copies
 
     def read_metrics(self) -> Metrics | None:
@@ -58,11 +59,7 @@ class ServerMember(Member):
         return format_block(self.name, [ask_gateway(self.server, path, body, _MAINTENANCE_SECONDS)])
 
     def advise_on_quota(self, quota: int) -> str:
-        settings = self.server.settings
-        return (
-            f"To raise it, add `quota-backend-bytes={quota}` to `etcd-arg` in {settings.config_file} on every server, "
-            f"and restart {settings.unit} on one at a time."
-        )
+        return advise_on_quota(self.survey, quota)
 
 
 def present_members(remotes: Mapping[str, Remote], survey: Survey, copies: Copies) -> list[ServerMember]:
@@ -80,6 +77,7 @@ def present_members(remotes: Mapping[str, Remote], survey: Survey, copies: Copie
             quota=server.running_quota,
             remote=remotes[name],
             server=server,
+            survey=survey,
             copies=copies,
         )
         members.append(member)

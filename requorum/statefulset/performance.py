@@ -20,6 +20,7 @@ from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.metrics import MetricsReader
 from requorum.statefulset.facts.survey import Replica
 from requorum.statefulset.rules.quota import find_quota
+from requorum.statefulset.rules.rollout import advise_on_quota
 from requorum.statefulset.run import StatefulSetRun
 
 _MAINTENANCE_SECONDS = 600
@@ -70,7 +71,7 @@ class PodMember(Member):
         return self.etcdctl.advise("defrag", seconds=_MAINTENANCE_SECONDS)
 
     def advise_on_quota(self, quota: int) -> str:
-        return f"To raise it, set `quota-backend-bytes` to {quota} in the StatefulSet, or in its chart's values."
+        return advise_on_quota(self.run.survey, quota)
 
 
 def _time(run_etcdctl: Callable[..., str], *words: str) -> tuple[float, str]:

@@ -77,6 +77,8 @@ def test_a_damaged_server_rejoins(cluster: Cluster, operator: Operator, host: st
     cluster.damage_database(host)
     k3s.wait_ready(cluster.lab, "etcd-2")
     cluster.write("etcd-2")
+    for server in cluster.lab.hosts:  # The fake k3s has no S3, so it behaves as if that were down.
+        cluster.lab.run(server, f"echo 'etcd-s3: true' >> {k3s.CONFIG}")
     operator.init("etcd-2")
     operator.follow()
     assert not operator.has_pasted(RESET)

@@ -86,6 +86,11 @@ class Database:
     """See `RecordCheck.begins_late`."""
 
     @property
+    def bytes_in_use(self) -> int:
+        """The size without the free pages, which a defragmentation drops; 0 if it is unknown."""
+        return self.used_pages.count(1) * self.store.db.page_size if self.store else 0
+
+    @property
     def summary(self) -> Db | None:
         """Its revision, its position and its members."""
         return self.store.db if self.store else None

@@ -13,7 +13,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import plural, size
 from requorum.common.wording import command, lines
-from requorum.etcd.alarms import has_room, suggest_quota
+from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
@@ -165,7 +165,7 @@ def describe_alarms(alarms: Collection[str], quota: int) -> list[str]:
         default = "is enough" if quota <= DEFAULT_QUOTA else "is too small"
         notes.append(
             f"To leave room for writes, the data needs a `--quota-backend-bytes` of {quota} ({size(quota)}) or more. "
-            f"etcd's default quota {default}."
+            f"etcd's default quota {default}. {warn_of_quota(quota)}".rstrip()
         )
     return notes
 

@@ -142,7 +142,7 @@ def _find_obstacles(cluster: PatroniCluster, answers: Mapping[str, NodeState]) -
     if not (positions := [one.position for one in running if one.may_promote]):
         yield (
             "Every running node has the tag `nofailover`, a `failover_priority` of 0 or a failed watchdog.",
-            "Correct that on the node that was the leader last, run `systemctl reload patroni` there, and rerun.",
+            "Correct that on the node that was the leader last, send SIGHUP to its Patroni, and rerun.",
         )
     elif (lag := cluster.position - max(positions)) > cluster.maximum_lag:
         yield (

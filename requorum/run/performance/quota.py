@@ -9,12 +9,12 @@ from requorum.audit.journal.records import Severity
 from requorum.common.problems import Problem
 from requorum.common.text import size
 from requorum.common.wording import lines
-from requorum.etcd.alarms import NOSPACE, suggest_quota
+from requorum.etcd.alarms import NOSPACE, WARNING_SHARE, suggest_quota, warn_of_quota
 from requorum.etcd.config.values import UNLIMITED_QUOTA
+from requorum.etcd.versions import capabilities
 from requorum.run.performance.facts import Observed
 from requorum.run.performance.findings import Finding, Findings
 
-WARNING_SHARE = 0.8
 FAILURE_SHARE = 0.95
 _WORTHWHILE_SHARE = 0.05
 """Freeing less of the quota than this is not worth stalling a member, or dropping the history."""
@@ -100,6 +100,14 @@ def _advise(cluster: Sequence[Observed], fullest: _Database, used_bytes: int | N
     defragmented = used_bytes or fullest.file_bytes
     compacts = defragmented >= limit and (live_bytes is None or defragmented - live_bytes >= worthwhile)
     remaining = (live_bytes or 0) if compacts else defragmented
+    defragments = compacts or fullest.file_bytes - defragmented >= worthwhile
+    unsafe_version = _find_unsafe_version(cluster)
+    if defragments and unsafe_version:
+        return lines(
+            f"Do not defragment etcd {unsafe_version}, because a crash meanwhile can make the members' data differ. "
+            "Upgrade to 3.5.6 or later first, or raise the quota.",
+            _advise_raising(fullest),
+        )
     advice = []
     if compacts and used_bytes is None:
         advice.append(
@@ -111,7 +119,7 @@ def _advise(cluster: Sequence[Observed], fullest: _Database, used_bytes: int | N
             "Compact the history. Every key keeps its value, but clients can no longer read or watch old revisions.",
             member.compact_command(fullest.revision),
         ]
-    if compacts or fullest.file_bytes - defragmented >= worthwhile:
+    if defragments:
         advice.append(
             "Defragment one member at a time, in this order, which has the leader last. A member does not answer "
             "meanwhile, and needs room on its disk for a second database."
@@ -120,5 +128,19 @@ def _advise(cluster: Sequence[Observed], fullest: _Database, used_bytes: int | N
         advice += [other.defragment_command() for other in members]
     if remaining >= limit:
         advice.append("The current keys need most of the quota. Delete keys that you do not need, or raise the quota.")
-        advice.append(member.advise_on_quota(max(suggest_quota(remaining), 2 * fullest.quota)))
+        advice.append(_advise_raising(fullest))
     return lines(*advice)
+
+
+def _find_unsafe_version(cluster: Sequence[Observed]) -> str:
+    """Return the version of a member that must not be defragmented while clients write; empty if there is none."""
+    for observed in cluster:
+        status = observed.member.status
+        if status and capabilities(status.version).defragments_unsafely:
+            return status.version
+    return ""
+
+
+def _advise_raising(fullest: _Database) -> str:
+    quota = suggest_quota(fullest.file_bytes)
+    return lines(fullest.observed.member.advise_on_quota(quota), warn_of_quota(quota))

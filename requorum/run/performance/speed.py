@@ -6,6 +6,7 @@ clients.py decides. etcd's counters from before give a note, or a warning if a r
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -30,10 +31,12 @@ MINIMUM_SYNCS = 100
 _SLOW_ROUND_TRIP = 0.15
 _LEAST_SHARE_OF_ROUND_TRIP = 0.4
 """A commit takes at least one round trip of the network, which is about half of etcd's figure or more."""
+_IN_TURN = "Change one member at a time, because that can restart etcd."
+_RESTART_IN_TURN = "Edit and restart one member at a time."
 _LINK_REMEDY = (
     "Check the network between these members. etcd's figure can be twice what ping shows. If they are meant to be this "
     "far apart, give every member an `election-timeout` of ten times that figure, and a `heartbeat-interval` of a tenth "
-    "of the timeout."
+    f"of the timeout. {_RESTART_IN_TURN}"
 )
 _KEEP_MEMBERS = "Restarting or replacing a member does not remove this cause."
 
@@ -198,7 +201,7 @@ def _check_cpu(observed: Observed) -> Finding | None:
     waited = observed.increase("cpu_wait_seconds") or 0
     if limit and cores >= 0.7 * limit:
         figure = f"it used {cores:.2f} cores, and its limit is {limit:.2f}."
-        remedy = "Raise the CPU limit of etcd's unit or container, or reduce the clients' load."
+        remedy = f"Raise the CPU limit of etcd's unit or container, or reduce the clients' load. {_IN_TURN}"
     elif waited >= window / 2:
         figure = f"its threads together waited {duration(waited)} for a CPU."
         remedy = "Move other work off this host, or give etcd more CPU. Also check the limits of its unit or container."
@@ -234,7 +237,7 @@ def _check_memory(observed: Observed) -> Finding | None:
         )
     else:
         return None
-    remedy = "Raise the memory limit of etcd's unit or container, or free memory on the host."
+    remedy = f"Raise the memory limit of etcd's unit or container, or free memory on the host. {_IN_TURN}"
     summary = _sentences(summary, _describe_commits(observed))
     return Finding(severity, Problem("memory-short", observed.name, summary, remedy))
 
@@ -331,7 +334,12 @@ def _check_timers(cluster: Sequence[Observed], periods: Mapping[str, Period]) ->
             severity = "failure" if clients.keeps_losing_leader(observed) else "warning"
             elections = f"In the last {age(observed.seconds)}, it saw {plural(int(changes), 'leader change')}."
         summary = _sentences(f"Its election timeout of {duration(election)} is too short for {figure}.", elections)
-        remedy = "Raise `election-timeout` and `heartbeat-interval`, to the same values on every member."
+        # `sync` is the lower bound of a bucket, so the syncs may take twice as long.
+        milliseconds = 1000 * math.ceil(max(ROUND_TRIPS_PER_ELECTION * round_trip, 4 * sync))
+        remedy = (
+            f"Give every member the same `election-timeout`, of at least {milliseconds}, and a tenth of it as "
+            f"`heartbeat-interval`. {_RESTART_IN_TURN}"
+        )
         findings.append(Finding(severity, Problem("timers-too-short", observed.name, summary, remedy)))
     return findings
 

@@ -19,6 +19,8 @@ from requorum.common import invocation, progress
 from requorum.common.problems import Problem
 from requorum.common.request import UndeleteRequest, quote_key
 from requorum.common.text import size
+from requorum.common.wording import lines
+from requorum.etcd.alarms import suggest_quota, warn_of_quota
 from requorum.etcd.api.client import EtcdClient, Pair
 from requorum.etcd.storage.usage import estimate_usage
 from requorum.offline.backups.snapshot_file import SnapshotError
@@ -232,7 +234,9 @@ class BaseUndelete(Description[SomeRun_co]):
                 self._work.warnings.append(f"The quota of {member} is unknown. The keys need about {size(needed)}.")
             elif used + needed >= quota:
                 summary = f"The keys need about {size(needed)}. The database has {size(used)}, and the quota is {size(quota)}."
-                yield self._ask_for_quota(member, summary, 1 << (2 * (used + needed)).bit_length())
+                higher = suggest_quota(used + needed)
+                problem = self._ask_for_quota(member, summary, higher)
+                yield replace(problem, remedy=lines(problem.remedy, warn_of_quota(higher)))
                 return
 
     # For the steps

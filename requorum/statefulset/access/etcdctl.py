@@ -251,7 +251,8 @@ class Etcdctl:
 
     def _failure(self, words: Sequence[str], found: str, errors: str | None = None) -> EtcdctlError:
         """Return the error to raise. With the error output of the request, it has the obstacle."""
-        advice = lines("Read the member's log:", self.kubectl.target.command("logs", self.pod.name))
+        logs = self.kubectl.target.command("logs", self.pod.name, "-c", self.pod.container["name"])
+        advice = lines("Read the member's log:", logs)
         failure = EtcdctlError(
             self.pod.name, expected=f"`etcdctl {' '.join(words[:2])}` succeeds", found=found, advice=advice
         )

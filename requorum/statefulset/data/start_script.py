@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from functools import partial
 
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.etcd.config.values import expand_in_pod
 from requorum.offline.scripts import rules
 from requorum.offline.scripts.shell import Effects, FileTest, Shell
@@ -28,7 +30,10 @@ def check_start_script(temporary: TemporaryPods, workload: Workload, replica: Re
     danger = rules.find_danger(partial(_follow, workload, replica), layout, test_on_volume)
     if not (danger and danger.marker):
         return []
-    return [rules.describe(replica.name, danger, layout.data_dir, "in the pod template")]
+    problem = rules.describe(replica.name, danger, layout.data_dir, "in the pod template")
+    return [
+        replace(problem, remedy=lines(problem.remedy, "Run that in the member's pod, or in one that mounts its claim."))
+    ]
 
 
 def check_join_script(workload: Workload, replica: Replica) -> list[Problem]:

@@ -105,7 +105,8 @@ def claim_being_deleted(name: str, claim: Claim) -> Problem:
     remedy = (
         f"Do not delete the pod yet. Have an administrator set the reclaim policy of the volume "
         f"{claim.spec.get('volumeName', '')} to Retain. "
-        "Only then delete the pod, and have that volume bound to a new claim of the same name."
+        "Only then delete the pod, and have that volume bound to a new claim of the same name. "
+        "Do this for one member at a time."
     )
     return Problem("claim-being-deleted", name, summary, remedy)
 

@@ -39,7 +39,7 @@ from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.quota import is_full
 from requorum.statefulset.rules.rebuild import find_begun_rebuild
 from requorum.statefulset.rules.repair import plan_repair
-from requorum.statefulset.rules.rollout import check_staged_image
+from requorum.statefulset.rules.rollout import check_staged_image, protect_quorum
 from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum, check_storage
 from requorum.statefulset.rules.work import Inspector, Work
 
@@ -65,7 +65,7 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
             problems += [problem for problem in later.problems if problem.decisions and problem not in problems]
         wanted = add_decisions(asked, problems)
 
-    refused = diagnosis.refused(problems)
+    refused = diagnosis.refused([protect_quorum(survey, problem) for problem in problems])
     needs_rebuild = any(problem.code in ("replay-would-lose-data", "no-usable-data") for problem in problems)
     if needs_rebuild and not survey.serving:
         # A member that has yet to be declared lost may come back with its data.
@@ -364,7 +364,7 @@ def _explain_without_volume(survey: Survey, replica: Replica) -> list[Problem]:
     # A cause outside etcd comes first, because a new member would meet it too.
     cause = find_pod_cause(survey, replica) or find_full_volume(replica, None)
     if cause:
-        return [cause]
+        return [protect_quorum(survey, cause)]
     if replica.log.crash or replica.log.is_rejected:
         fault = "The other members reject this one." if replica.log.is_rejected else "etcd crashes on its data."
         summary = lines(fault, *map(command, replica.log.errors[-1:]))

@@ -50,7 +50,7 @@ def explain_obstacle(target: Target, name: str, obstacle: Obstacle, error: str) 
     if obstacle is Obstacle.TLS:
         reason = "the TLS connection fails"
         remedy = lines(
-            "etcd reads its CA only at its start. If the Secret has had a new CA since then, etcd needs a restart.",
+            "etcd reads its CA only at its start. If the Secret has had a new CA since then, restart one pod at a time.",
             f"Otherwise, check that etcd's own certificate is valid. {_GIVE_CERTIFICATE}",
         )
     elif obstacle is Obstacle.UNKNOWN_URL:

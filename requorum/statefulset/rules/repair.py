@@ -14,7 +14,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.common.text import size
 from requorum.common.wording import lines
-from requorum.etcd.alarms import CORRUPT, NOSPACE, suggest_quota
+from requorum.etcd.alarms import CORRUPT, NOSPACE, suggest_quota, warn_of_quota
 from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
@@ -289,13 +289,15 @@ def check_live_size(replica: Replica, data: Volume, *, can_delete_keys: bool) ->
         summary = (
             f"The current keys need about {size(data.live_size)}, and the quota is {size(replica.settings.quota)}."
         )
-        higher_quota = f"`quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet"
+        quota = suggest_quota(data.live_size)
+        higher_quota = f"`quota-backend-bytes` to {quota} in the StatefulSet"
         remedy = "Delete keys that you do not need, and rerun."
         if replica.claims:  # A new template replaces the pods, and any emptyDir with them.
             if can_delete_keys:
                 remedy += f" You can instead set {higher_quota}."
             else:
                 remedy = f"Set {higher_quota}, and rerun."
+            remedy = lines(remedy, warn_of_quota(quota))
         yield Problem("quota-full", "", summary, remedy)
 
 

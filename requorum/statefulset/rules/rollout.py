@@ -1,4 +1,4 @@
-"""Keep a recovery from carrying out an upgrade that is only staged.
+"""Say what an edit of the pod template restarts, and keep a recovery from carrying out an upgrade that is only staged.
 
 Requorum's pods and the members that it starts come from the present template. With a `partition` or with `OnDelete`,
 that template can have an image that the operator has not released to the members yet.
@@ -6,12 +6,25 @@ that template can have an image that the operator has not released to the member
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
+from requorum.etcd.storage.membership import quorum_of
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Pod, Workload
 from requorum.statefulset.facts.survey import Survey
+
+_TEMPLATE_FAULTS = (
+    "chart-restores-snapshot",
+    "config-sets-force",
+    "image-pull-failed",
+    "member-exits",
+    "pod-out-of-memory",
+    "probe-kills-etcd",
+)
+"""The problems that an operator usually corrects in the pod template."""
 
 
 def check_staged_image(survey: Survey, restarted: Collection[str]) -> Iterator[Problem]:
@@ -20,7 +33,7 @@ def check_staged_image(survey: Survey, restarted: Collection[str]) -> Iterator[P
     strategy = workload.spec.get("updateStrategy", {})
     pods = _list_outdated_pods(survey)
     images = [pod.container["image"] for pod in pods if _has_other_image(workload, pod)]
-    if strategy.get("type") == "OnDelete":
+    if _is_on_delete(workload):
         setting = "`OnDelete`"
         to_continue = "set `updateStrategy.type` to RollingUpdate"
         held_back = [pod.name for pod in pods if _has_other_image(workload, pod)]
@@ -65,6 +78,42 @@ def describe_rollout(survey: Survey, restarted: Collection[str]) -> str:
     if any(_has_other_image(survey.workload, pod) for pod in pods):
         description += f" Its image is {survey.workload.container['image']}."
     return description
+
+
+def protect_quorum(survey: Survey, problem: Problem) -> Problem:
+    """Return the problem with a precaution, if its remedy is an edit whose rollout would interrupt writes."""
+    workload = survey.workload
+    if problem.code not in _TEMPLATE_FAULTS or not survey.failed or _is_on_delete(workload):
+        return problem
+    # With OrderedReady, a rollout waits for the failed pod. With Parallel, it can begin with a serving one.
+    if not workload.starts_in_parallel or len(survey.serving) != quorum_of(len(survey.replicas)):
+        return problem
+    patch = json.dumps({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}})
+    remedy = lines(
+        "An edit of the pod template can restart a member that the quorum needs. Before one, set `OnDelete` as the "
+        "update strategy. Go back to `RollingUpdate` once every member serves.",
+        survey.target.command("patch", f"statefulset/{workload.name}", "-p", patch),
+        problem.remedy,
+    )
+    return replace(problem, remedy=remedy)
+
+
+def advise_on_quota(survey: Survey, quota: int) -> str:
+    """Return how to give the running members this quota."""
+    if not all(replica.claims for replica in survey.replicas.values()):
+        return "A higher quota takes new pods, which would delete the data, because it is not on a claim."
+    advice = [f"To raise the quota, set `quota-backend-bytes` to {quota} in the StatefulSet, or in its chart's values."]
+    if _is_on_delete(survey.workload):
+        advice.append("Then delete one pod at a time, and wait until it is Ready again.")
+    else:
+        advice.append("Kubernetes then restarts one member at a time.")
+    if len(survey.serving) <= quorum_of(len(survey.replicas)):
+        advice.append("Writes stop during each restart.")
+    return " ".join(advice)
+
+
+def _is_on_delete(workload: Workload) -> bool:
+    return bool(workload.spec.get("updateStrategy", {}).get("type") == "OnDelete")
 
 
 def _list_outdated_pods(survey: Survey) -> list[Pod]:

@@ -109,7 +109,8 @@ def check_storage(survey: Survey, replicas: Iterable[Replica]) -> Iterator[Probl
                 summary = f"Its claim {claim.name} is ReadWriteOncePod, so no second pod can inspect it."
                 remedy = (
                     "Have an administrator set its volume's reclaim policy to Retain. Only then replace the claim "
-                    "with a ReadWriteOnce claim of the same name, bound to that volume."
+                    "with a ReadWriteOnce claim of the same name, bound to that volume. That stops the pod, so do it "
+                    "for one member at a time."
                 )
                 yield Problem("claim-exclusive", replica.name, summary, remedy)
 

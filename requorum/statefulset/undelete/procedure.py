@@ -25,6 +25,7 @@ from requorum.statefulset.rules.causes import MOUNT_OBSTACLES
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
 from requorum.statefulset.rules.login import check_asked
 from requorum.statefulset.rules.quota import find_quota
+from requorum.statefulset.rules.rollout import advise_on_quota
 from requorum.statefulset.run import StatefulSetRun
 from requorum.statefulset.undelete.changes import ForgetSnapshot, RememberSnapshot
 
@@ -97,10 +98,7 @@ class Undelete(BaseUndelete[StatefulSetRun]):
         return Space(replica.status.db_bytes if replica.status else 0, find_quota(running))
 
     def _ask_for_quota(self, member: str, summary: str, quota: int) -> Problem:
-        remedy = (
-            "Choose fewer keys, or defragment the members. "
-            f"Or first set `quota-backend-bytes` to {quota} in the StatefulSet's template, and let its pods restart."
-        )
+        remedy = lines("Choose fewer keys, or make room first.", advise_on_quota(self.run.survey, quota))
         return Problem("undelete-no-space", member, summary, remedy)
 
     def _plan_pause(self, member: str, *, is_needed: bool) -> Pause:

@@ -22,6 +22,8 @@ from requorum.etcd.versions import capabilities
         ("forces_with_learner", "3.4.13", "3.4.14"),
         ("saves_index_early", "3.5.3", "3.5.2"),
         ("saves_index_early", "3.4.37", "3.5.0"),
+        ("defragments_unsafely", "3.4.37", "3.5.0"),
+        ("defragments_unsafely", "3.5.6", "3.5.5"),
         ("needs_etcdutl", "3.5.30", "3.6.0"),
         ("bumps_revision", "3.4.26", "3.4.27"),
         ("bumps_revision", "3.5.9", "3.5.10"),

@@ -15,7 +15,7 @@ import yaml
 
 from requorum.common.decisions import Decisions
 from requorum.common.request import Request
-from requorum.k3s.commands import Instructions
+from requorum.k3s.commands import Instructions, Stage, advise_on_quota
 from requorum.k3s.facts import RESET_DONE
 from requorum.k3s.settings import Token
 from requorum.remote.probes.distributions import DISTRIBUTIONS
@@ -320,3 +320,16 @@ systemctl() {{
     calls = (servers.directory / "calls").read_text().splitlines()
     assert calls[-3:] == ["start requorum-reset.service", "stop requorum-reset.service", "daemon-reload"]
     assert not (servers.directory / "requorum-reset.service").exists()
+
+
+def test_the_advised_quota_overrides_that_of_an_earlier_repair(servers_in):
+    servers = servers_in(*HEALTHY)
+    drop_ins = servers.root("etcd-0") / "config.yaml.d"
+    drop_ins.mkdir(exist_ok=True)
+    (drop_ins / "zz-requorum-quota-backend-bytes.yaml").write_text('etcd-arg+: ["quota-backend-bytes=4294967296"]')
+    servers.recover()
+    blocks = re.split(r"\n(?=On )", advise_on_quota(servers.run.survey, 8 << 30))
+    servers.run.stage = Stage("", blocks)
+    assert servers.paste("etcd-0") == 0
+    servers.recover()
+    assert servers.run.survey.servers["etcd-0"].settings.quota == 8 << 30

@@ -22,6 +22,7 @@ from requorum.k3s.rules import Judge
 from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
 from requorum.offline.logs.causes import find_logged_causes
+from requorum.remote.probes.distributions import DISTRIBUTIONS
 from requorum.remote.probes.space import SEGMENT
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
@@ -94,9 +95,9 @@ def facts(surveyed):
 @pytest.mark.parametrize(
     ("fields", "codes"),
     [
-        ({"free_bytes": SEGMENT}, []),
+        ({"free_bytes": 2 * SEGMENT}, []),
         ({"free_bytes": None}, []),
-        ({"free_bytes": SEGMENT - 1}, ["data-no-space"]),
+        ({"free_bytes": SEGMENT}, ["data-no-space"]),
         ({"addresses": ()}, []),
         ({"addresses": ("192.0.2.9",)}, ["listen-address-missing"]),
         ({"unmounted": ("/data",)}, ["data-inaccessible"]),
@@ -219,7 +220,7 @@ def test_a_join_is_awaited_only_if_it_can_succeed(facts, state, settings, is_joi
     [("v1.30.9+k3s1", 0, []), ("", 0, []), ("v1.31.0+k3s1", 0, ["etcd-version-mismatch"]), ("", 1, ["data-no-space"])],
 )
 def test_a_joining_server_needs_room_and_the_release_of_the_cluster(facts, version, lacking_bytes, codes):
-    needed = facts.servers["etcd-0"].api.status.db_bytes + 2 * SEGMENT
+    needed = 2 * facts.servers["etcd-0"].api.status.db_bytes + 2 * SEGMENT
     facts.change("etcd-0", version="v1.30.1+k3s1")
     facts.change("etcd-2", entries=frozenset(), version=version, free_bytes=needed - lacking_bytes)
     assert facts.refusals() == codes
@@ -257,6 +258,29 @@ def test_a_start_without_another_server_needs_room_for_a_copy_of_the_database(fa
     facts.change("etcd-2", free_bytes=2 * SEGMENT, database_bytes=3 * SEGMENT)
     facts.configure("etcd-2", join_url=join_url)
     assert facts.refusals() == codes
+
+
+@pytest.mark.parametrize(("lacking_bytes", "codes"), [(0, []), (1, ["data-no-space"])])
+def test_every_start_needs_room_to_defragment(facts, lacking_bytes, codes):
+    facts.change("etcd-2", free_bytes=SEGMENT + facts.inspections["etcd-2"].database.bytes_in_use - lacking_bytes)
+    facts.configure("etcd-2", join_url="https://etcd-0.peers:6443")
+    assert facts.refusals() == codes
+
+
+def test_the_snapshot_before_a_rejoin_does_not_depend_on_s3(facts):
+    facts.configure("etcd-0", s3_location="S3")
+    facts.change("etcd-2", entries=frozenset())
+    assert re.search("etcd-snapshot save .*--etcd-s3=false", facts.commands())
+
+
+def test_a_disk_is_mounted_only_after_the_etcd_pod_of_rke2_has_stopped(facts):
+    facts.change("etcd-2", unmounted=("/var/lib/rancher",), is_running=True)
+    facts.configure("etcd-2", distribution=DISTRIBUTIONS["rke2"])
+    with pytest.raises(RefusalError) as raised:
+        facts.diagnose()
+    [problem] = raised.value.problems
+    assert problem.code == "data-inaccessible"
+    assert "^etcd --config-file=" in problem.remedy
 
 
 def test_a_server_without_data_is_not_restarted_for_its_certificates(facts):

@@ -1,10 +1,12 @@
-"""A recovery does not start members on an image that is only staged."""
+"""A recovery does not start members on an image that is only staged, and advice says what an edit restarts."""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from requorum.statefulset.rules.rollout import describe_rollout
+from requorum.statefulset.rules.rollout import advise_on_quota, describe_rollout
 from tests.unit.statefulset.builders import EMPTY, PLAIN, absent, crashing, serving, survey, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 
@@ -51,3 +53,37 @@ def test_a_restarted_member_is_said_to_get_the_new_template(tag, is_upgrade):
     assert "and etcd-0 will start with the new one" in description
     assert (tag in description) == is_upgrade
     assert describe_rollout(cluster, []) == ""
+
+
+@pytest.mark.parametrize(
+    ("spec", "has_quorum", "is_protected"),
+    [
+        ({"podManagementPolicy": "Parallel"}, True, True),
+        ({"podManagementPolicy": "Parallel"}, False, False),
+        ({"podManagementPolicy": "Parallel", "updateStrategy": {"type": "OnDelete"}}, True, False),
+        ({"podManagementPolicy": "OrderedReady"}, True, False),
+    ],
+)
+def test_an_edit_for_a_failed_member_does_not_restart_the_quorum(spec, has_quorum, is_protected):
+    edited = workload(spec=spec)
+    other = serving if has_quorum else crashing
+    cluster = survey(crashing(0, edited, reason="OOMKilled"), other(1, edited), other(2, edited), of=edited)
+    assert ('"type": "OnDelete"' in refusal(diagnose(cluster), "pod-out-of-memory").remedy) == is_protected
+
+
+def test_after_that_edit_the_recovery_starts_only_the_failed_member():
+    cluster = survey(
+        crashing(0, reason="OOMKilled"),
+        serving(1),
+        serving(2),
+        of=staged({"type": "OnDelete"}, PLAIN.container["image"]),
+    )
+    assert work_of(diagnose(cluster)).restarted == ("etcd-0",)
+
+
+def test_the_advice_on_the_quota_depends_on_what_an_edit_restarts():
+    members = [serving(0), serving(1), serving(2)]
+    assert "delete one pod" not in advise_on_quota(survey(*members), 4096)
+    assert "delete one pod" in advise_on_quota(survey(*members, of=staged({"type": "OnDelete"})), 4096)
+    assert "Writes stop" in advise_on_quota(survey(serving(0, listed=(0,))), 4096)
+    assert "4096" not in advise_on_quota(survey(*(replace(member, claims={}) for member in members)), 4096)

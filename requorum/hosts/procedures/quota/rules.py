@@ -8,7 +8,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import size as readable
 from requorum.common.wording import lines, rerun_with
-from requorum.etcd.alarms import has_room, suggest_quota
+from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
@@ -70,8 +70,10 @@ def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
 
 
 def _ask_for_quota(facts: HostFacts, size: int) -> tuple[str, Decisions]:
+    quota = suggest_quota(size)
+    warning = warn_of_quota(quota)
     if not facts.advisor.edits_settings:
-        edit = advise_edit(facts, {QUOTA: str(suggest_quota(size))})
-        return lines("Every member needs a higher quota. Begin with this one.", edit), Decisions()
-    decision = Decisions(quota=suggest_quota(size))
-    return f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", decision
+        edit = advise_edit(facts, {QUOTA: str(quota)})
+        return lines("Every member needs a higher quota. Begin with this one.", edit, warning), Decisions()
+    decision = Decisions(quota=quota)
+    return lines(f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", warning), decision

@@ -92,7 +92,7 @@ class Undelete(BaseUndelete[Run], Procedure):
 
     def _ask_for_quota(self, member: str, summary: str, quota: int) -> Problem:
         command = invocation.command("recovery", restore="", adding=Decisions(quota=quota))
-        remedy = f"Choose fewer keys, defragment the members, or raise the quota first:\n  {command}"
+        remedy = f"Choose fewer keys, or raise the quota first:\n  {command}"
         return Problem("undelete-no-space", member, summary, remedy)
 
     def _plan_pause(self, member: str, *, is_needed: bool) -> Pause:

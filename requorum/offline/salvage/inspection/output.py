@@ -150,12 +150,12 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     if db is None or usage is None or "NOSPACE" not in _alarms(shown):
         return
     # This import would slow down every other inspection.
-    from requorum.etcd.alarms import has_room, suggest_quota
+    from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
 
     quota = suggest_quota(db.size)
     yield Step(
         f"Restore it as that command says. Keep your quota if it is at least {size(quota)}; etcd's default is 2 GiB. "
-        f"Otherwise, start etcd with `--quota-backend-bytes={quota}` or more."
+        f"Otherwise, start etcd with `--quota-backend-bytes={quota}` or more. {warn_of_quota(quota)}".rstrip()
     )
     if not has_room(usage.size, db.size):
         yield Step("The live keys take most of the database, so a compaction would free little.")
@@ -165,7 +165,7 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
         f"If the old quota is well above {size(usage.size)}, you can keep it and drop the history instead. "
         "Without etcdctl, add `--bump` to the salvage, which also raises the revision. Otherwise, "
         "start etcd, set RESTORED to the client URLs of all restored members, with commas between them, and run "
-        "these with your TLS options. Continue if the revision has already been compacted.",
+        "these with your TLS options, before any client writes. Continue if the revision has already been compacted.",
         [f"{etcdctl} compaction --physical {db.revision}", f"{etcdctl} defrag", f"{etcdctl} alarm disarm"],
     )
 

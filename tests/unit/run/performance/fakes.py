@@ -106,9 +106,9 @@ class FakeMember(Member):
         return f"  quota {quota}"
 
 
-def member(clock, number, *, size=1 << 20, errors=(), **details) -> FakeMember:
+def member(clock, number, *, size=1 << 20, errors=(), version="3.5.16", **details) -> FakeMember:
     """Return member 1, 2 or 3. The first is the leader."""
-    status = Status(7, number, "3.5.16", 1, 42, 2, 99, size, is_learner=False, errors=errors)
+    status = Status(7, number, version, 1, 42, 2, 99, size, is_learner=False, errors=errors)
     peers = {str(peer): 0.001 for peer in (1, 2, 3) if peer != number}
     defaults = {"is_serving": True, "election_seconds": 1.0, "quota": 1_000_000_000, "round_trips": peers}
     return FakeMember(name=f"m{number}", status=status, clock=clock, **defaults | details)

@@ -261,6 +261,28 @@ def test_the_mildest_remedy_is_printed_with_the_leader_last(measure, in_use, liv
     assert [line.strip() for line in problem.remedy.splitlines() if line.startswith(" ")] == commands
 
 
+def test_one_member_that_defragments_unsafely_leaves_only_a_higher_quota(measure):
+    gauges = {"etcd_mvcc_db_total_size_in_use_in_bytes": 300 * 10**6}
+    [problem] = measure(second={"version": "3.5.5"}, size=900 * 10**6, gauges=gauges).size.having("warning")
+    assert [line.strip() for line in problem.remedy.splitlines() if line.startswith(" ")] == ["quota 2147483648"]
+
+
+@pytest.mark.parametrize(("present", "advised"), [(4, 8), (7, 8), (8, 16)])
+def test_a_quota_above_8_gib_is_advised_last_and_with_a_warning(measure, present, advised):
+    used = int(0.85 * (present << 30))
+    gauges = {"etcd_mvcc_db_total_size_in_use_in_bytes": used}
+    [problem] = measure(size=used, quota=present << 30, gauges=gauges, live_bytes=used).size.having("warning")
+    assert f"quota {advised << 30}" in problem.remedy
+    assert ("8 GiB" in problem.remedy) == (advised > 8)
+
+
+def test_the_advised_election_timeout_is_long_enough(measure):
+    slow = {"past_round_trip": 0.12, "round_trips": {"2": 0.12}}
+    [problem] = [finding.problem for finding in measure(slow).speed.all if finding.problem.code == "timers-too-short"]
+    assert "at least 2000," in problem.remedy
+    assert ("timers-too-short", "m1") not in listed(measure(slow | {"election_seconds": 2.0}))
+
+
 @pytest.mark.parametrize("sync", [0.7, 3])
 def test_no_defragmentation_is_advised_while_a_member_is_slow(measure, sync):
     [problem] = measure(second={"sync": sync}, size=900 * 10**6).size.having("warning")
