@@ -362,7 +362,9 @@ class Judge:
         """Yield a problem for each host or member that was not read, unless it is declared lost and does not listen."""
         missing = self._find_missing(self._members if members is None else members)
         listening = self._find_listening(list(chain.from_iterable(missing.values())))
-        flags = Decisions(lost=tuple(missing))
+        # A server whose name does not resolve was never dialled, so no printed command declares it lost.
+        unresolved = {name for name, host in self.survey.unreachable.items() if host.is_unresolved}
+        flags = Decisions(lost=tuple(name for name in missing if name not in unresolved))
         for name, peer_urls in missing.items():
             host = self.survey.unreachable.get(name)
             # `--lost` does not override a sign of life. Such a server could go on serving the old cluster.
@@ -399,9 +401,12 @@ class Judge:
         else:
             code = "member-not-in-inventory"
             summary = "This member's server is not in the inventory."
-        advice = "Bring that server back if you can."
+        if host and host.is_unresolved:
+            remedy = lines(host.advice, f"If it is gone for good, add `{Decisions(lost=(name,))}`.")
+            return Problem(code, name, summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
+        advice = host.advice if host and host.is_port_closed else "Bring that server back if you can."
         if not has_quorum:
-            advice += " It may have the newest data."
+            advice = lines(advice, "It may have the newest data.")
         remedy = lines(advice, "If it is gone, or you will keep it off, run:", plan_command(flags))
         return Problem(code, name, summary, remedy, flags, Evidence.UNREACHABLE_HOST)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -13,6 +14,7 @@ import paramiko
 from paramiko.auth_handler import AuthHandler
 from paramiko.common import cMSG_USERAUTH_REQUEST
 
+from requorum.common.parsing.urls import in_url
 from requorum.remote import certificate, credentials
 from requorum.remote.credentials import SSH_PASSWORD_VARIABLE, Secret
 from requorum.remote.endpoint import Endpoint
@@ -176,10 +178,13 @@ class _Login:
     def _refusal(self, banner: bytes | None) -> LoginRefusedError:
         endpoint = self._endpoint
         banner_text = f"; the host's banner: {banner.decode(errors='replace').strip()}" if banner else ""
-        check = (
-            "Check `user:` and `identity_file:` in the inventory. Test the login with:\n"
-            f"ssh -p {endpoint.port} {endpoint.user}@{endpoint.address} true"
-        )
+        words = ["ssh", "-p", str(endpoint.port)]
+        for identity in endpoint.identities:
+            words += ["-i", str(identity)]
+        if endpoint.jumps:
+            words += ["-J", ",".join(f"{hop.user}@{in_url(hop.address)}:{hop.port}" for hop in endpoint.jumps)]
+        test = shlex.join([*words, f"{endpoint.user}@{endpoint.address}", "true"])
+        check = f"Check `user:` and `identity_file:` in the inventory. Test the login with:\n{test}"
         return LoginRefusedError(
             endpoint.host,
             expected=f"a login as {endpoint.user} at {endpoint.address} port {endpoint.port}",

@@ -26,9 +26,11 @@ from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import (
     ChangedHostKeyError,
     LoginRefusedError,
+    PortClosedError,
     RemoteError,
     UnknownHostKeyError,
     UnreachableError,
+    UnresolvedError,
 )
 from requorum.remote.host_key import lookup, prefer_known, verify
 from requorum.remote.jump_queue import JumpQueue, shared_slot
@@ -95,9 +97,11 @@ def _tune(sock: socket.socket) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, TCP_TIMEOUT_SECONDS * 1000)
 
 
-def _unreachable(endpoint: Endpoint, found: str, advice: str) -> UnreachableError:
+def _unreachable(
+    endpoint: Endpoint, found: str, advice: str, kind: type[UnreachableError] = UnreachableError
+) -> UnreachableError:
     where = f"{endpoint.address} port {endpoint.port}"
-    return UnreachableError(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
+    return kind(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
 
 
 def no_response(hop: Endpoint, endpoint: Endpoint, waited: str = "so far") -> UnreachableError:
@@ -133,14 +137,14 @@ def _dial(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket.socket
     except socket.gaierror as error:
         found = f"the name {endpoint.address!r} does not resolve ({error.strerror})"
         advice = "If the host still exists, correct its name or give it an `address:` in the inventory."
-        raise _unreachable(endpoint, found, advice) from None
+        raise _unreachable(endpoint, found, advice, UnresolvedError) from None
     except ConnectionRefusedError:
         found = f"{where} refuses connections"
         advice = (
             "The host is up, but nothing listens on that port. Check `port:` in the inventory.\n"
             "On the host's console, run:\nsystemctl status sshd"
         )
-        raise _unreachable(endpoint, found, advice) from None
+        raise _unreachable(endpoint, found, advice, PortClosedError) from None
     except TimeoutError:
         raise _unreachable(endpoint, f"no response from {where} in {seconds:g} s", _CONSOLE) from None
     except OSError as error:

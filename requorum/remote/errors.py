@@ -43,6 +43,14 @@ class UnreachableError(RemoteError):
     """The name does not resolve, or the connection was refused, timed out or has no route. Nothing was sent."""
 
 
+class UnresolvedError(UnreachableError):
+    """The name does not resolve on the control node, so the host was never dialled."""
+
+
+class PortClosedError(UnreachableError):
+    """Something at the address refuses the connection."""
+
+
 class LoginRefusedError(UnreachableError):
     """The host is up, but accepts no key or password, or closes the connection before login. Nothing was run."""
 

@@ -11,7 +11,7 @@ from enum import Enum
 
 from requorum.remote import LoginRefusedError, RemoteError, UnreachableError
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError
-from requorum.remote.errors import LoginShellError, NoSessionError
+from requorum.remote.errors import LoginShellError, NoSessionError, PortClosedError, UnresolvedError
 
 
 class Needed(Enum):
@@ -70,6 +70,10 @@ class UnreachableHost:
     """The login works, and only a setting of sshd or of the account keeps commands from running."""
     runs_commands: bool = False
     """The login works and commands run, but their answers are unusable."""
+    is_unresolved: bool = False
+    """Its name does not resolve on the control node. That says nothing about the host."""
+    is_port_closed: bool = False
+    """Its address refuses the connection, so the host is probably up."""
 
     @property
     def responder(self) -> str:
@@ -81,4 +85,9 @@ def as_unreachable(name: str, error: RemoteError) -> UnreachableHost:
     alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
     accepts_login = isinstance(error, (NoSessionError, LoginShellError))
     host = UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
-    return replace(host, runs_commands=isinstance(error, UnsurveyedError))
+    return replace(
+        host,
+        runs_commands=isinstance(error, UnsurveyedError),
+        is_unresolved=isinstance(error, UnresolvedError),
+        is_port_closed=isinstance(error, PortClosedError),
+    )

@@ -7,7 +7,7 @@ host of the member's peer URL as its name or address.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
@@ -19,10 +19,12 @@ from requorum.cli.init.questions import as_refusal, survey_questions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.threads import read_each
 from requorum.etcd.tls.certificates import is_address
+from requorum.hosts.diagnosis.addresses import is_anywhere
 from requorum.hosts.diagnosis.assessment.origins import is_blank
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
+from requorum.hosts.facts.network.addresses import parse_resolved, resolve_command
 from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.launchers.discovery.questions import Questions
 from requorum.hosts.launchers.facts.offline import advise_talos
@@ -36,7 +38,8 @@ from requorum.inventory.this_machine import is_this_machine
 from requorum.k3s.facts import name_node, read_server
 from requorum.k3s.init import find_program, list_members
 from requorum.k3s.settings import SettingsError
-from requorum.remote import Remote, RemoteError, UnreachableError
+from requorum.remote import Remote, RemoteError, UnreachableError, harmless
+from requorum.remote.errors import PortClosedError, UnresolvedError
 from requorum.remote.prepare import prepare_logins
 from requorum.remote.sudo import uses_sudo
 
@@ -65,6 +68,10 @@ _OTHER_API_SERVERS = (
 _SPLIT = (
     "The member list on {given} lacks these hosts, but their running cluster still lists it: {hosts}. It may have been "
     "restored or forced alone. The inventory has the hosts of both lists, so that a plan can compare their data."
+)
+_EACH_ALONE = (
+    "{given} and these hosts name each other in initial-cluster, but each runs a cluster of its own: {hosts}. "
+    "The inventory has them all, so that a plan can compare their data."
 )
 
 
@@ -104,7 +111,7 @@ class _Answer:
 
     note: str
     peers: tuple[Peer, ...] = ()
-    """The members that it adds to the inventory."""
+    """The other members of its cluster, if they belong in the inventory."""
 
 
 def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFacts:
@@ -195,6 +202,11 @@ def find_members(facts: HostFacts) -> Membership:
         same = [p for p in peers if _is_same(p, own)] or [p for p in peers if p.name == own.name]
         own = replace(same[0], client_hosts=own.client_hosts, is_source=True) if same else own
         peers = [own if peer in same[:1] else peer for peer in peers] if same else [*peers, own]
+    # A member that first started with etcd's defaults stays listed at localhost, which does not identify its host.
+    advertised = tuple(filter(_is_usable, _hosts(conf.peer_urls)))
+    for index, peer in enumerate(peers):
+        if peer.is_source and advertised and set(peer.peer_hosts) <= set(THIS_MACHINE):
+            peers[index] = replace(peer, peer_hosts=advertised)
     peers = [replace(p, name=p.name or next((one.name for one in initial if _is_same(one, p)), "")) for p in peers]
     # The member list may have an outdated name or peer URL for this host, so its settings count too.
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
@@ -233,7 +245,7 @@ def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: 
     for peer in membership.unlisted:
         with suppress(MemberListError):  # It has no address of its own.
             hosts[peer.name] = draft_from_members(replace(membership, peers=(*membership.peers, peer)), given).etcd[-1]
-    probes = probe_all(list(hosts.values()), _other_user(given))
+    probes = _probe_hosts(list(hosts.values()), given)
 
     def ask(name: str) -> _Answer:
         if name not in hosts or probes[hosts[name].name].error is not None:
@@ -250,14 +262,19 @@ def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: 
     peers = list(membership.peers)
     names_by_note = defaultdict(list)
     for peer in membership.unlisted:
-        peers += answers[peer.name].peers
+        answer = answers[peer.name]
+        if answer.note in (_SPLIT, _EACH_ALONE):
+            # The other list may not have this host at the address at which it has just responded.
+            peers += [peer, *answer.peers]
+    peers = _distinct(peers)
     for peer in membership.unlisted:
+        note = answers[peer.name].note
         # The other cluster's member list also brings in those of its hosts that are down.
-        is_added = any(_is_same(peer, added) for added in peers)
-        note = _SPLIT if is_added else answers[peer.name].note
+        if note != _EACH_ALONE and any(_is_same(peer, added) for added in peers):
+            note = _SPLIT
         names_by_note[note].append(f"{peer.name} ({', '.join(peer.peer_hosts)})")
     notes = [note.format(hosts=", ".join(names), given=given.address) for note, names in names_by_note.items()]
-    return replace(membership, peers=_in_order(_distinct(peers)), notes=(*notes, *membership.notes), unlisted=())
+    return replace(membership, peers=_in_order(peers), notes=(*notes, *membership.notes), unlisted=())
 
 
 def _judge_unlisted(facts: HostFacts, source: Peer) -> _Answer:
@@ -265,10 +282,41 @@ def _judge_unlisted(facts: HostFacts, source: Peer) -> _Answer:
     if facts.api.members is None:
         # A member that was removed on purpose keeps its data too, and a recovery must not bring it back unasked.
         return _Answer(_HAS_DATA if facts.has_data or facts.processes else _NO_MEMBER)
-    peers = find_members(facts).peers
-    if not any(_is_same(peer, source) for peer in peers):
-        return _Answer(_OTHER_CLUSTER)  # The host may have been reused for an unrelated cluster.
-    return _Answer(_SPLIT, tuple(replace(peer, is_source=False) for peer in peers))
+    membership = find_members(facts)
+    others = tuple(peer for peer in membership.peers if not peer.is_source and any(map(_is_usable, peer.peer_hosts)))
+    if any(_is_same(peer, source) for peer in others):
+        return _Answer(_SPLIT, others)
+    if not others and any(_is_same(peer, source) for peer in membership.unlisted):
+        return _Answer(_EACH_ALONE)
+    return _Answer(_OTHER_CLUSTER)  # The host may have been reused for an unrelated cluster.
+
+
+def _probe_hosts(hosts: Sequence[DraftHost], given: DraftHost) -> dict[str, Probe]:
+    """Probe the hosts. One whose name only the cluster's hosts can resolve gets the address that it has on `given`."""
+    probes = probe_all(hosts, _other_user(given))
+    unresolved = []
+    for host in hosts:
+        error = probes[host.name].error
+        if isinstance(error, UnresolvedError) and not error.jump:
+            unresolved.append(host)
+    if not unresolved:
+        return probes
+    addresses = _resolve_on(given, [host.address for host in unresolved])
+    located = []
+    for host in unresolved:
+        routable = [address for address in addresses.get(host.address, ()) if not is_anywhere(address)]
+        if routable:
+            remark = f"{host.address} has this address on {given.address}, and did not resolve on the control node."
+            located.append(replace(host, address=routable[0], remarks=(*host.remarks, remark)))
+    return probes | probe_all(located, _other_user(given))
+
+
+def _resolve_on(host: DraftHost, names: Collection[str]) -> dict[str, tuple[str, ...]]:
+    try:
+        with closing(Remote(host)) as remote:
+            return parse_resolved(remote.run(harmless(resolve_command(names)), seconds=30).stdout)
+    except RemoteError:
+        return {}  # The screen then says that the names do not resolve.
 
 
 def _other_user(given: DraftHost) -> str | None:
@@ -301,7 +349,7 @@ def draft_from_host(
     first = probe(given, seconds=2 * PROBE_SECONDS)
     if first.error is not None:
         error = _unreadable_error(first.error)
-        has_no_ssh = type(first.error) is UnreachableError and not first.error.jump
+        has_no_ssh = type(first.error) in (UnreachableError, PortClosedError) and not first.error.jump
         raise MemberListError(*error.args, advise_talos(given.address)) if has_no_ssh else error
     options = options or LaunchOptions()
     try:
@@ -355,7 +403,8 @@ def _draft_and_probe(membership: Membership, first: Probe) -> tuple[Draft, dict[
         given = replace(given, address=next(own, given.address))
         first = replace(first, host=given)
     draft = draft_from_members(membership, first.host)
-    probes = probe_all(draft.etcd, _other_user(given))
+    probes = _probe_hosts(draft.etcd, given)
+    draft = replace(draft, etcd=tuple(probes[host.name].host for host in draft.etcd))
     source = next(host for host in draft.etcd if host.address == given.address)
     if probes[source.name].error is not None:
         # Under the member's name, other ssh_config settings or host keys apply. Keep the name that is known to work.

@@ -15,6 +15,7 @@ from requorum.common.parsing.utf8 import printable
 from requorum.inventory.model import Launching
 from requorum.plugin.output.layout import LABEL_WIDTH, grouped, labelled, sentence, table
 from requorum.remote import UnreachableError
+from requorum.remote.errors import PortClosedError, UnresolvedError
 from requorum.remote.sudo import uses_sudo
 
 _MAX_ROWS = 12
@@ -173,6 +174,8 @@ def _host_table(draft: Draft, probes: Mapping[str, Probe]) -> str:
 def _access(host: DraftHost, probe: Probe | None) -> str:
     if probe is None or probe.error is None:
         return "with sudo" if uses_sudo(host) else ""
+    if isinstance(probe.error, UnresolvedError):
+        return "the name does not resolve"
     if _is_unreachable(probe):
         return "unreachable"
     return "sudo failed" if probe.logged_in else "the login failed"
@@ -180,7 +183,7 @@ def _access(host: DraftHost, probe: Probe | None) -> str:
 
 def _is_unreachable(probe: Probe) -> bool:
     """Return whether a host does not answer at all. That is normal in an outage, and the plan says what to do."""
-    return type(probe.error) is UnreachableError and not probe.error.jump
+    return type(probe.error) in (UnreachableError, PortClosedError) and not probe.error.jump
 
 
 def _warnings(probes: Mapping[str, Probe]) -> list[str]:

@@ -24,3 +24,8 @@ def host_of(url: str) -> str:
 def without_credentials(text: str) -> str:
     """Return the text with the user and password of every URL redacted. A user name alone may be a token."""
     return _CREDENTIALS.sub(f"://{HIDDEN}@", text)
+
+
+def in_url(host: str) -> str:
+    """Return a host as it is written before a port: an IPv6 address gets brackets."""
+    return f"[{host}]" if ":" in host else host

@@ -11,7 +11,7 @@ from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.ending import NO_FILES, RECENT_SECONDS, Ending
-from requorum.offline.logs.causes import LoggedCause
+from requorum.offline.logs.causes import LoggedCause, find_logged_causes
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,8 @@ def remedy_for(facts: HostFacts) -> str:
     """Return what the operator can do about the last end."""
     hints = hints_of(facts)
     if causes := causes_of(facts):
-        return lines(*(cause.remedy for cause in (*hints, *causes)))
+        needs_edit = any(cause.kind in ("memory", "timeout", "open-files") for cause in causes)
+        return lines(*(cause.remedy for cause in (*hints, *causes)), _advise_reload(facts) if needs_edit else "")
     if hints:
         task = lines(*(hint.remedy for hint in hints)).removesuffix(".")
     elif facts.ending and facts.ending.result == "timeout":
@@ -60,7 +61,15 @@ def remedy_for(facts: HostFacts) -> str:
         task = "Correct that error"
     else:
         task = "Find out what ends etcd"
-    return lines(f"{task}. This shows the service log:", command(facts.advisor.log_command(facts)))
+    reload = _advise_reload(facts) if facts.advisor.keeps_old_settings else ""
+    return lines(f"{task}. This shows the service log:", command(facts.advisor.log_command(facts)), reload)
+
+
+def _advise_reload(facts: HostFacts) -> str:
+    if facts.advisor.volume_problems(facts):
+        return ""  # The command may replace the container, which has the data.
+    reload = facts.advisor.reload_command(facts)
+    return lines("After an edit of etcd's definition, run:", command(reload)) if reload else ""
 
 
 def causes_of(facts: HostFacts) -> list[Cause]:
@@ -85,7 +94,11 @@ def hints_of(facts: HostFacts) -> list[Cause]:
     # The host has shown the cause more precisely. A timeout, however, does not say what etcd was waiting for.
     if any(cause.is_confirmed and cause.kind != "timeout" for cause in causes_of(facts)):
         return []
-    return [*explain_logged(facts, end.logged_causes, end.errors), *_check_repeated_stops(facts, end)]
+    logged = end.logged_causes
+    if not end.changed:
+        # The host has not confirmed a denial. That happens if a container has other paths, or if the path is missing.
+        logged += tuple(cause for cause in find_logged_causes(end.errors) if cause.situation == "no-access")
+    return [*explain_logged(facts, logged, end.errors), *_check_repeated_stops(facts, end)]
 
 
 def is_stopped_repeatedly(end: Ending) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from requorum.common.decisions import UNDECIDED, Decisions
-from requorum.common.parsing.urls import THIS_MACHINE
+from requorum.common.parsing.urls import THIS_MACHINE, in_url
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import as_sentence, lines, set_lost
 from requorum.etcd.api.member_names import member_name
@@ -120,10 +120,9 @@ def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> di
     own_urls = [urlsplit(url) for url in (*survivor.conf.client_urls, *survivor.conf.peer_urls)]
     host_by_url = {}
     for address in sorted(host_by_address.keys() - _inconclusive_addresses(inventory, survey)):
-        in_url = f"[{address}]" if ":" in address else address
         for own in own_urls:
             if own.scheme.startswith("http"):  # A Unix socket cannot be reached from another host.
-                host_by_url[f"{own.scheme}://{in_url}:{own.port}"] = host_by_address[address]
+                host_by_url[f"{own.scheme}://{in_url(address)}:{own.port}"] = host_by_address[address]
     return host_by_url
 
 
@@ -188,7 +187,7 @@ def with_login_advice(problem: Problem, facts: UnreachableHost) -> Problem:
     # Do not advise powering the host off if the fault is a jump host's or a mere setting, or if Requorum runs on it.
     if facts.jump or facts.is_local or facts.accepts_login:
         return problem
-    if_broken = f"If the host is broken for good, power it off and {set_lost(facts.name)}."
+    if_broken = f"Rerun once the login works. If the host is broken for good, power it off and {set_lost(facts.name)}."
     return problem.offering(Decisions(lost=(facts.name,)), if_broken)
 
 
@@ -221,14 +220,13 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
         return with_login_advice(problem, facts) if facts.alive else problem
     if facts.alive:
         return with_login_advice(Problem("host-login-failed", facts.name, failure), facts)
-    return Problem(
-        "host-not-declared-lost",
-        facts.name,
-        failure,
-        f"Bring the host up, or make sure that it stays off and {set_lost(facts.name)}.",
-        Decisions(lost=(facts.name,)),
-        Evidence.UNREACHABLE_HOST,
-    )
+    remedy = f"Bring the host up, or make sure that it stays off and {set_lost(facts.name)}."
+    if facts.is_unresolved or facts.is_port_closed:
+        if_gone = f"If it is gone for good, make sure that it stays off and {set_lost(facts.name)}."
+        remedy = lines(as_sentence(facts.advice), if_gone)
+    # A host that was never dialled may be up, so the command that operators paste must not declare it lost.
+    decision = UNDECIDED if facts.is_unresolved else Decisions(lost=(facts.name,))
+    return Problem("host-not-declared-lost", facts.name, failure, remedy, decision, Evidence.UNREACHABLE_HOST)
 
 
 def _describe_failure(facts: UnreachableHost) -> str:

@@ -206,6 +206,9 @@ class Surveyor:
         if not quorum:
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
+        if not any(facts.has_data for facts in reached.values()):
+            # etcd may never have been able to create any, which only its log shows.
+            reached |= each(reached, "facts", lambda name: replace(reached[name], ending=self.ending(reached[name])))
         probed = self._with_links(reached)
         reached |= probed
         if any(reached[name].processes for name in unhealthy):
@@ -655,12 +658,15 @@ def _known_urls(facts: HostFacts) -> set[str]:
     conf = facts.conf
     urls = {url for _, url in conf.initial_cluster}
     if malformed := ", ".join(sorted(redact_value(url) for url in urls if url and not is_url(url))):
+        restart = "etcd does not need a restart."
+        if facts.advisor.restarts_on_edit:
+            restart = "The edit restarts etcd, so make it on one host at a time."
         raise UnexpectedOutputError(
             facts.name,
             expected=f"only comma-separated NAME=URL pairs in {conf.locate('initial-cluster')}, "
             f"line {conf.line_of('initial-cluster')}",
             found=malformed,
-            advice="Correct that line on the host, then run the same command again. etcd does not need a restart.",
+            advice=f"Correct that line, then run the same command again. {restart}",
         )
     return urls | facts.urls_of_members
 

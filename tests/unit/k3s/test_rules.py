@@ -288,3 +288,13 @@ def test_a_server_without_data_is_not_restarted_for_its_certificates(facts):
     assert facts.diagnose().plan(Work).renewals == ("etcd-2",)
     facts.change("etcd-2", entries=frozenset())
     assert facts.diagnose().plan(Work).renewals == ()
+
+
+def test_no_command_declares_a_server_lost_whose_name_does_not_resolve(facts):
+    del facts.servers["etcd-2"]
+    facts.unreachable["etcd-2"] = UnreachableHost("etcd-2", "no such name", "Give it an address.", is_unresolved=True)
+    with pytest.raises(RefusalError) as refusal:
+        facts.diagnose()
+    [problem] = refusal.value.problems
+    assert problem.remedy.startswith("Give it an address.")
+    assert not problem.decisions

@@ -18,6 +18,7 @@ from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.endpoint import resolve
+from requorum.remote.errors import UnresolvedError
 from requorum.run.unknown import UnreachableHost
 from tests.ports import free_port
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, keygen
@@ -35,7 +36,7 @@ def test_wrong_port(sshd: Sshd, connect_to: Connect, reported: list[CommandEnded
 
 
 def test_name_that_does_not_resolve(sshd: Sshd, connect_to: Connect) -> None:
-    with pytest.raises(UnreachableError, match="does not resolve"):
+    with pytest.raises(UnresolvedError):
         connect_to(replace(sshd.host(), address="no-such-host.invalid")).run("true")
 
 
@@ -69,7 +70,7 @@ def test_key_that_is_not_accepted(
     with caplog.at_level(logging.DEBUG), pytest.raises(LoginRefusedError) as caught:
         connect_to(sshd.host(identity_file=wrong_key)).run("true")
     assert str(wrong_key) in caught.value.found
-    assert f"ssh -p {sshd.port}" in caught.value.advice
+    assert f"ssh -p {sshd.port} -i " in caught.value.advice
     assert isinstance(caught.value, UnreachableError)
     assert not [record for record in caplog.records if record.name.startswith("paramiko")]
 

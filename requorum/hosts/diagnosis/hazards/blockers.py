@@ -85,7 +85,7 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
             f"{conf.place} does not set {conf.spell('data-dir')}, and no running etcd shows the data directory.",
             lines(
                 f"Set {conf.locate('data-dir')} to the directory that contains `member`, or will contain it.",
-                "That is usually /var/lib/etcd. The unit may specify another:",
+                "That is usually /var/lib/etcd. This shows how etcd is started:",
                 command(facts.advisor.definition_command(facts)),
             ),
         )
@@ -101,10 +101,12 @@ def _overridden_settings(facts: HostFacts) -> Iterator[Problem]:
         unread += facts.unit.overrides
         unread += [f"{flag} in ExecStart" for flag in facts.unit.overriding_flags]
     running = []
+    used_directory = ""
     for process in facts.processes:
         # A second etcd has its own problem. The advice below would point the member at that etcd's data.
         if not process.uses_data_of(conf) and process not in other_processes(facts):
             configured = conf.data_dir or "none"
+            used_directory = process.data_dir
             running.append(f"process {process.pid} has data directory {process.data_dir}, the file has {configured}")
     if not unread and not running:
         return
@@ -113,9 +115,14 @@ def _overridden_settings(facts: HostFacts) -> Iterator[Problem]:
     if unread:
         remedies.append(f"Requorum cannot read settings that are given in this way. Follow {ETCD_GUIDE}.")
     if running:
+        restart = (
+            "That restarts etcd, so do it on one host at a time."
+            if facts.advisor.restarts_on_edit
+            else "Do not restart etcd."
+        )
         remedies.append(
-            f"If that process is the member, correct {conf.locate('data-dir')}, so that its next start finds its "
-            "data. Do not restart etcd.\nIf it is not a member of this cluster, stop it instead."
+            f"If that process is the member, set {conf.locate('data-dir')} to {used_directory}, so that its next start "
+            f"finds its data. {restart}\nIf it is not a member of this cluster, stop it instead."
         )
     summary = f"etcd is started with settings that differ from {conf.place}: {'; '.join([*unread, *running])}."
     yield Problem("settings-overridden", facts.name, summary, lines(*remedies))

@@ -10,7 +10,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.text import plural
-from requorum.common.wording import lines, rerun_with
+from requorum.common.wording import command, lines, rerun_with
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended
 from requorum.hosts.diagnosis.unreachable import (
@@ -25,6 +25,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import SECONDS, NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.launchers.advice import advise_edit, advise_stop
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
 
@@ -184,7 +185,10 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
         if problems:
             return problems
     summary = f"{invocation.name('recovery')} first puts {path} back. The rest can be planned only after that."
-    return undecided_hosts(inventory, survey) or [Problem("data-not-in-place", _chosen_host(inventory), summary)]
+    remedy = lines("It asks before it does so. Run:", command(invocation.command("recovery")))
+    return undecided_hosts(inventory, survey) or [
+        Problem("data-not-in-place", _chosen_host(inventory), summary, remedy)
+    ]
 
 
 def find_misplaced_data(
@@ -397,7 +401,7 @@ def _explain(facts: HostFacts, revision: int) -> _Explanation:
     conf = facts.conf
     if _has_wal_in_default_place(facts):
         summary = f"There is a WAL in {conf.data_dir}/member/wal, but none in {conf.wal_dir}."
-        remedy = f"If it is this member's WAL, correct {conf.locate('wal-dir')}."
+        remedy = lines("If it is this member's WAL, let etcd use it.", advise_edit(facts, {"wal-dir": None}))
     elif facts.machine.nearby_data:
         summary = _describe_nearby_data(facts)
         remedy = _advise_on_nearby_data(facts)
@@ -431,7 +435,8 @@ def _describe_nearby_data(facts: HostFacts) -> str:
 
 def _advise_on_nearby_data(facts: HostFacts) -> str:
     if not is_empty_host(facts):  # Requorum puts a copy back only on an empty host.
-        return "If you need that data, stop etcd there, move the present `member` directory aside, and rerun."
+        move = f"Then move {facts.conf.data_dir}/member aside, and rerun."
+        return lines("If you need that data, make room for it.", advise_stop(facts), move)
     if _newest_own_copy([facts]):
         return f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
     if any(copy.data.unread for copy in facts.nearby_data):  # It may be intact, so it is not called unusable.

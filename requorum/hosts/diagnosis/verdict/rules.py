@@ -9,13 +9,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from shlex import quote
 from typing import TypeVar
+from urllib.parse import urlsplit
 
+from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing import urls
 from requorum.common.problems import REBUILD, Evidence, Problem
-from requorum.common.wording import RERUN, as_sentence, lines, rerun_with
+from requorum.common.wording import RERUN, as_sentence, command, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.member_names import member_names
 from requorum.etcd.storage.backend import DbMember
@@ -26,11 +29,13 @@ from requorum.hosts.diagnosis.assessment.hosts import Standing, find_request
 from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
+from requorum.hosts.diagnosis.ending import causes_of, describe_ending, hints_of, remedy_for
 from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data, other_recoveries
 from requorum.hosts.diagnosis.hazards.retired_hosts import find_retired_hosts_ahead
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.lineage import fenced_without_marker, find_stale_members
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm, nospace_remedy
+from requorum.hosts.diagnosis.preflight.requirements import denied_directories
 from requorum.hosts.diagnosis.preflight.running import check_process, is_in_quorum
 from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.hosts.diagnosis.preflight.start_failures import (
@@ -55,6 +60,7 @@ from requorum.hosts.diagnosis.verdict.restart import can_leave_unreachable, can_
 from requorum.hosts.diagnosis.wording import names_of, restore_command, selection
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.v2_api import V3_DOWN_ADVICE
+from requorum.hosts.launchers.advice import advise_edit
 from requorum.run.unknown import Needed, UnreachableHost
 
 Subject = TypeVar("Subject")
@@ -133,21 +139,28 @@ def client_url_shared(hosts: Surveyed) -> list[Problem]:
         # Each host queries its own member, so a URL such as localhost leads to a different one on each.
         if urls.host_of(url) not in urls.THIS_MACHINE:
             by_url.setdefault(url, []).append(facts)
-    return [
-        Problem(
-            "shared-client-url",
-            "",
-            f"{names_of(sharing)} advertise the same client URL, {url}. It is not known which member responds there.",
-            lines(
-                f"On {names_of(sharing)}, edit {sharing[0].conf.locate('advertise-client-urls')}.",
-                f"Before {url}, add a URL that leads to that host alone, followed by a comma.",
-                "The host's certificate must be valid for that URL.",
-                f"Do not restart etcd. {RERUN}",
-            ),
-        )
-        for url, sharing in by_url.items()
-        if len(sharing) > 1
-    ]
+    problems = []
+    for url, sharing in by_url.items():
+        if len(sharing) < 2:
+            continue
+        summary = f"Its first client URL, {url}, is also another host's. It is not known which member responds there."
+        for facts in sharing:
+            problems.append(Problem("shared-client-url", facts.name, summary, _advise_own_client_url(facts, hosts)))
+    return problems
+
+
+def _advise_own_client_url(facts: HostFacts, hosts: Surveyed) -> str:
+    """Return how to put a URL that leads to this host alone before the shared one."""
+    conf = facts.conf
+    shared = urlsplit(conf.client_urls[0])
+    peer_hosts = [host for host in map(urls.host_of, conf.peer_urls) if host != shared.hostname]
+    own_host = peer_hosts[0] if peer_hosts else hosts.inventory.host(facts.name).address
+    own_url = f"{shared.scheme}://{urls.in_url(own_host)}:{min(conf.client_ports, default=2379)}"
+    edit = {"advertise-client-urls": ",".join((own_url, *conf.client_urls))}
+    return lines(
+        advise_edit(facts, edit, needs_restart=False),
+        "etcd must listen at the first URL, and any certificate must be valid for it.",
+    )
 
 
 def data_not_read(hosts: Surveyed) -> list[Problem]:
@@ -191,9 +204,18 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
         "It started without data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
         "No reached host is known to have the original data."
     )
-    remedy = "Do not use this cluster. Bring up a host that has the original data and rerun."
-    problem = Problem("empty-control-plane", "", summary, remedy, evidence=Evidence.MISSING_DATA)
-    problem = problem.offering(REBUILD, "If there is none, restore a snapshot:", restore_command("SNAPSHOT"))
+    problem = Problem("empty-control-plane", "", summary, "Do not use this cluster.", evidence=Evidence.MISSING_DATA)
+    if len(hosts.survey) == 1:
+        # This node lists only itself, so an inventory that was made from it lacks the nodes that may still serve.
+        other_nodes = lines(
+            "If it had more control-plane nodes, they may still have the data. Write the inventory from one of them:",
+            command(invocation.subcommand("init --from-host NODE -o all-nodes.yaml")),
+        )
+        restore = "Only if no node has the data, restore a snapshot with `--restore SNAPSHOT`."
+    else:
+        other_nodes = "Bring up a host that has the original data and rerun."
+        restore = lines("If there is none, restore a snapshot:", restore_command("SNAPSHOT"))
+    problem = replace(problem, remedy=lines(problem.remedy, other_nodes)).offering(REBUILD, restore)
     bare = filter(is_empty_control_plane, hosts.current)
     problems = [replace(problem, host=facts.name) for facts in bare if facts.advisor.implies_control_plane]
     if not problems:
@@ -470,17 +492,25 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
 
     why = {facts.name: as_sentence(describe_unusable_data(facts)) for facts in current}
     why |= {name: hosts.assessments[name].reason for name in hosts.discarded}
+    failing = [facts for facts in current if not facts.has_data and (causes_of(facts) or hints_of(facts))]
+    for facts in failing:
+        why[facts.name] = lines("It has no data, and etcd cannot start.", describe_ending(facts))
+    lost = {name for name in hosts.survey if is_declared_lost(name, hosts.inventory, hosts.survey)}
+    unreached = [problem for problem in connection_problems(hosts.survey) if problem.host not in lost]
+    why |= {problem.host: problem.summary for problem in unreached}
     hosts_by_reason: dict[str, list[str]] = {}
     for name, reason in why.items():
         hosts_by_reason.setdefault(reason, []).append(name)
     reasons = [f"{', '.join(names)}: {reason}" for reason, names in hosts_by_reason.items()]
     summary = lines("No reached host has readable member data.", *reasons)
-    remedy = lines(
-        "Bring up a host that has data, or restore the cluster from a snapshot with `--restore SNAPSHOT`.",
-        "SNAPSHOT is a local file, HOST:PATH, or the directory of a backup.",
-    )
-    if any(facts.data is not None and facts.data.unwritten for facts in current):
-        remedy = lines(remedy, "If this cluster is new and never had any data, start etcd on its hosts by hand.")
+    milder = list(dict.fromkeys(map(_advise_on_failed_start, failing)))
+    if unreached:
+        milder.append(
+            f"First get access to {', '.join(problem.host for problem in unreached)}, which may have the data."
+        )
+    elif failing or any(facts.data is not None and facts.data.unwritten for facts in current):
+        milder.append("If this cluster is new and never had any data, start etcd on its hosts by hand.")
+    remedy = lines(*milder, f"{'Otherwise,' if milder else 'You can'} restore the cluster from a snapshot.")
     evidence = Evidence.DAMAGED_DATA if damaged else Evidence.MISSING_DATA
     return [
         *_find_misplaced_data(hosts, hosts.not_stale),
@@ -488,6 +518,17 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
         Problem("no-usable-data", "", summary, evidence=evidence).offering(REBUILD, remedy),
         *connection_problems(hosts.survey),
     ]
+
+
+def _advise_on_failed_start(facts: HostFacts) -> str:
+    """Return the remedy for an etcd that fails before it has created any data."""
+    user = facts.advisor.owner(facts)
+    denied = [directory.path for directory in denied_directories(facts, creates_wal=True) if directory.kind == "own"]
+    is_denial_logged = facts.ending is not None and "permission denied" in "".join(facts.ending.errors).lower()
+    if not (user and denied and is_denial_logged):
+        return remedy_for(facts)
+    commands = (command(f"install -d -m 700 -o {quote(user)} {quote(path)}") for path in denied)
+    return lines("Make etcd's user the owner of its directory:", *commands)
 
 
 # Rules for a cluster without quorum: is a forced start needed, and has all data been seen?

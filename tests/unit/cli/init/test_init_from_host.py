@@ -20,6 +20,7 @@ from requorum.hosts.facts.marker import line_of
 from requorum.inventory import Inventory, Ssh, load
 from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.remote import UnreachableError
+from requorum.remote.errors import UnresolvedError
 from requorum.run.unknown import UnreachableHost
 from tests.unit import builders as b
 from tests.unit.cli.init.conftest import Init
@@ -165,9 +166,37 @@ def test_unit_option_is_written_to_the_inventory(init: Init) -> None:
 def test_hosts_that_only_initial_cluster_names_are_asked(
     others: list[HostFacts | None], note: str, expected: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    facts = dict(zip(PEERS, [b.healthy(0, b.members(0)), *others], strict=True))
+    draft = draft_among(dict(zip(PEERS, [b.healthy(0, b.members(0)), *others], strict=True)), monkeypatch)
+    assert addresses(draft) == expected
+    [said] = draft.notes
+    assert f"{note}: m1 (10.0.0.11), m2 (10.0.0.12)." in said
+
+
+@pytest.mark.parametrize("listed_at", ["http://localhost:2380", ""])
+def test_hosts_that_name_each_other_but_run_alone_are_all_written(
+    listed_at: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    alone = [b.healthy(n, (replace(b.member(n), peer_urls=(listed_at or b.peer(n),)),)) for n in range(3)]
+    draft = draft_among(dict(zip(PEERS, alone, strict=True)), monkeypatch)
+    assert addresses(draft) == PEERS
+    [said] = draft.notes
+    assert "each runs a cluster of its own: m1 (10.0.0.11), m2 (10.0.0.12)." in said
+
+
+def test_names_that_only_the_hosts_know_are_resolved_there(monkeypatch: pytest.MonkeyPatch) -> None:
+    resolved = {"b": ("127.0.1.1", PEERS[1]), "c": ()}
+    monkeypatch.setattr(from_host, "_resolve_on", lambda _, names: {name: resolved[name] for name in names})
+    first = replace(b.healthy(0, listed(SHORT, SHORT)), conf=b.conf(0, among=()))
+    draft = draft_among({PEERS[0]: first, PEERS[1]: b.healthy(1)}, monkeypatch)
+    assert [(host.name, host.address) for host in draft.etcd] == [("a", PEERS[0]), ("b", PEERS[1]), ("c", "c")]
+
+
+def draft_among(facts: dict[str, HostFacts | None], monkeypatch: pytest.MonkeyPatch) -> Draft:
+    """Return the draft from the first of these hosts. A host without facts is down, and any other name is unknown."""
 
     def probe(host: DraftHost, **_: object) -> Probe:
+        if host.address not in facts:
+            return Probe(host, False, UnresolvedError(host.name, expected="a login", found="no address", advice=""))
         if facts[host.address]:
             return Probe(host, True)
         return Probe(host, False, UnreachableError(host.name, expected="a login", found="a timeout", advice=""))
@@ -177,6 +206,4 @@ def test_hosts_that_only_initial_cluster_names_are_asked(
     monkeypatch.setattr(from_host, "probe_all", lambda hosts, _: {host.name: probe(host) for host in hosts})
     monkeypatch.setattr(from_host, "_read_facts", lambda host, _: facts[host.address])
     draft, _ = from_host.draft_from_host(DraftHost("given", PEERS[0], Ssh()))
-    assert addresses(draft) == expected
-    [said] = draft.notes
-    assert f"{note}: m1 (10.0.0.11), m2 (10.0.0.12)." in said
+    return draft

@@ -7,9 +7,16 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.unreachable import is_declared_lost, likely_urls, with_login_advice
+from requorum.hosts.diagnosis.unreachable import (
+    is_declared_lost,
+    likely_urls,
+    unreachable_host_problem,
+    with_login_advice,
+)
 from requorum.hosts.facts.marker import line_of
 from requorum.hosts.facts.without_member import EmptiedHost
+from requorum.remote.errors import PortClosedError, UnreachableError, UnresolvedError
+from requorum.run.unknown import as_unreachable
 from tests.unit.builders import (
     client,
     inventory,
@@ -56,3 +63,15 @@ def test_old_members_are_looked_for_except_on_reached_hosts():
 def test_losing_a_host_is_offered_only_if_its_own_login_fails(cause):
     problem = with_login_advice(Problem("host-login-failed", name(1), ""), replace(unreachable(1, alive=True), **cause))
     assert ("power it off" in problem.remedy) is (not cause)
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_advice_first", "is_declared"),
+    [(UnreachableError, False, True), (PortClosedError, True, True), (UnresolvedError, True, False)],
+)
+def test_what_the_connection_has_shown_comes_before_giving_a_host_up(kind, is_advice_first, is_declared):
+    host = as_unreachable(name(1), kind(name(1), expected="SSH", found="a failure", advice="Correct it."))
+    problem = unreachable_host_problem(host, (), survey(host))
+    assert problem.code == "host-not-declared-lost"
+    assert problem.remedy.startswith("Correct it.") is is_advice_first
+    assert bool(problem.decisions.lost) is is_declared

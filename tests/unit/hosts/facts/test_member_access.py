@@ -14,7 +14,7 @@ from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.api import API_COMMAND, NOT_ACCEPTING
 from requorum.run.verdict import Verdict
-from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, name, survey
+from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, survey
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 
 SERVER = "ETCD_CERT_FILE=/s.crt\nETCD_KEY_FILE=/s.key\n"
@@ -162,12 +162,9 @@ def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tupl
         return diagnose(inventory(), survey(*hosts))
 
     diagnosis = found(common)
-    assert [one.code for one in diagnosis.problems] == ["shared-client-url"]
+    assert [problem.code for problem in diagnosis.problems] == ["shared-client-url"] * 3
     assert (diagnosis.verdict, diagnosis.may_continue) == (Verdict.UNPROVEN, False)
-    assert diagnosis.proof == (
-        f"{name(0)}, {name(1)}, {name(2)} advertise the same client URL, {common}. "
-        "It is not known which member responds there.",
-    )
+    assert all(common in problem.summary for problem in diagnosis.problems)
     assert "stop" not in diagnosis.advice[0]
     if among == THREE:
         for own in (f"https://10.0.0.1{{}}:2379,{common}", "http://localhost:2379"):

@@ -79,7 +79,7 @@ def describe_offer(*, is_automatic: bool) -> str:
 def with_offer(found: HostDiagnosis, offer: str) -> HostDiagnosis:
     """Return a diagnosis that `needs_salvage`, with the offer of a salvage in front of the other choices."""
     old = next(problem for problem in found.problems if problem.code == _NO_USABLE_DATA)
-    return with_remedy(found, old, offer, "There are two other choices.", old.remedy)
+    return with_remedy(found, old, offer, "Instead of a salvage, `--restore` takes a snapshot.")
 
 
 def describe_repeat(rebuilt_at: int, revision: int) -> str:

@@ -116,6 +116,13 @@ def test_its_refusal_begins_with_the_renamed_data(first: HostFacts) -> None:
     assert "cp -aT /var/lib/etcd/member.bak" in advice(found)
 
 
+def test_the_other_nodes_come_before_a_restore_if_the_inventory_has_only_this_one() -> None:
+    [problem] = diagnosed(serving(0, bare()), using=inventory(1)).problems
+    [command] = [line for line in problem.remedy.splitlines() if line.startswith(" ")]
+    assert problem.code == "empty-control-plane"
+    assert "init --from-host" in command
+
+
 def test_it_is_never_the_survivor_even_if_named() -> None:
     named = inventory(survivor=0, accept_loss=True)
     found = diagnosed(serving(0, bare()), leaderless(1, original(1)), crashing(2), using=named)

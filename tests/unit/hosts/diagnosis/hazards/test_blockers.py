@@ -107,7 +107,7 @@ def test_overridden_settings_are_refused(more: dict[str, Any], expected: str) ->
     found = refused(healthy(0), replace(emptied(1), **more), emptied(2))
     assert [one.code for one in found.problems] == ["settings-overridden"]
     assert expected in found.proof[0]
-    assert ("correct ETCD_DATA_DIR in /etc/etcd/etcd.conf" in found.advice[0]) == ("processes" in more)
+    assert ("ETCD_DATA_DIR in /etc/etcd/etcd.conf to /x" in found.advice[0]) == ("processes" in more)
 
 
 def test_flags_and_further_files_are_no_overrides_if_the_settings_include_the_command() -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
@@ -245,6 +246,8 @@ def test_copy_is_put_back_only_by_a_flag_without_quorum_and_with_every_host_acco
     assert chosen_copy(replace(chosen, decisions=Decisions()), hosts) == ""
     assert chosen_copy(chosen, survey(healthy(0), host, healthy(2))) == ""
     assert codes(diagnose(chosen, hosts)) == [("data-not-in-place", name(1))]
+    # Another plan would only end here again.
+    assert diagnose(chosen, hosts).problems[0].remedy.endswith(invocation.command("recovery"))
     assert codes(diagnose(chosen, survey(emptied(0), host, unreachable(2)))) == [("host-not-declared-lost", name(2))]
 
 

@@ -189,7 +189,7 @@ def test_hosts_that_may_not_rejoin_are_only_fenced(given: Inventory, wanted: tup
 
 def test_without_a_snapshot_the_refusal_points_to_restore() -> None:
     [problem] = verdict(*map(emptied, THREE), of=None).problems
-    assert "--restore SNAPSHOT" in problem.remedy
+    assert "restore the cluster from a snapshot" in problem.remedy
 
 
 def test_accept_loss_left_by_a_restore_gives_up_nothing_in_a_forced_start() -> None:
