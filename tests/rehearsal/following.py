@@ -44,6 +44,7 @@ def follow(
     is_over: bool = True,
     placeholders: Mapping[str, str] | None = None,
     wait_for_host: Callable[[str], object] | None = None,
+    rerun: str = "",
 ) -> Done:
     """Follow a screen under the witness, assert that the problems with these codes are gone, and return the last run.
 
@@ -55,6 +56,7 @@ def follow(
         is_over: the last run must succeed. Otherwise the advice only has to remove these problems.
         placeholders: the operator's value for each word in the commands that stands for one.
         wait_for_host: the screen must ask for one host at a time. This waits until a host is back, before the next.
+        rerun: the verb to repeat if the screen says so in words, and prints no command.
     """
     for code in codes:
         assert f"[{code}]" in screen.output, f"expected [{code}] in:\n{screen.output}"
@@ -69,6 +71,8 @@ def follow(
     last = screen
     for _ in range(MOST_COMMANDS):
         printed = list_printed(last.output)
+        if rerun and not printed:
+            printed = [shlex.join(["requorum", rerun, "-i", str(lab.inventory_path)])]
         assert printed, f"the screen has no command of Requorum:\n{last.output}"
         words = shlex.split(printed[-1].partition("requorum ")[2])
         last = _run_requorum(lab, words)
@@ -88,6 +92,7 @@ def _list_commands(screen: Done, placeholders: Mapping[str, str]) -> list[Shell]
     """Return the commands that have lines of their own. A line that ends with `&&` is pasted with the next."""
     output = re.sub(r"&&\n +", "&& ", screen.output)
     output = re.sub(r"\n +\S+ \(revision \d+.*", "", output)  # The description of a snapshot is indented too.
+    output = re.sub(r"\n {12}\w+: \{.*", "", output)  # So is a line for the inventory.
     for word, value in placeholders.items():
         output = output.replace(word, value)
     return [advice for advice in find_advice(output, ()) if isinstance(advice, Shell) and not advice.is_in_sentence]

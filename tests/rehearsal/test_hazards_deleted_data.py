@@ -6,9 +6,9 @@ import pytest
 
 from lab import Lab, wait
 from lab.writer import Write
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LATER, LOST, empty, remove_member, start, stop
-from tests.rehearsal.restores import assert_succeeded
-from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, state, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
 pytestmark = pytest.mark.full
 
@@ -48,21 +48,16 @@ def test_data_deleted_under_a_running_member_is_recovered(lab3: Lab) -> None:
     _assert_recovers(lab3, writes, verdict="restartable")
 
 
+@pytest.mark.follows("data-dir-deleted", "damaged-member-ahead")
 def test_data_deleted_under_a_member_with_a_purged_wal_is_salvaged(past3: Lab) -> None:
     """etcd does not keep its Raft snapshot open, so the files that are put back cannot start. The printed command keeps them."""
     writes = _one_is_behind(past3)
     empty(past3, ["etcd-2"])
     _delete_files(past3, "etcd-1")
     wait.until(lambda: not past3.healthy("etcd-1"), "etcd-1 has lost its quorum", 30)
-    assert_succeeded(_follow(past3, run(past3)), "This run will salvage", "3 of 3 members")
+    screen = follow(past3, ask(past3, "plan"), "data-dir-deleted", is_over=False)
+    follow(past3, screen, "damaged-member-ahead")
     assert_cluster_complete(past3, writes)
-
-
-def _follow(lab: Lab, stopped: Done) -> Done:
-    assert "--survivor etcd-1.example.com" in stopped.flat.partition("If you agree with this decision")[2], (
-        stopped.output
-    )
-    return run(lab, "--survivor", "etcd-1.example.com")
 
 
 def test_data_replaced_by_an_older_copy_is_recovered(lab3: Lab) -> None:

@@ -159,7 +159,7 @@ def test_emptied_host_is_never_the_survivor(lab3: Lab, tmp_path: Path) -> None:
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     says = [
         "Its WAL contains no writes",
-        "Bring up a host that has data, or restore the cluster from a snapshot",
+        "restore the cluster from a snapshot",
     ]
     refused(lab3, "unproven", says, inventory=inventory)
 

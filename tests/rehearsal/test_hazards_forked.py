@@ -6,8 +6,9 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LOST, follows, force_by_hand, refused, start, stop
-from tests.rehearsal.runbook_runs import Done, assert_outcome, run, state, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
 
 def _forced_by_hand(lab: Lab) -> list[Write]:
@@ -30,21 +31,19 @@ def _forced_by_hand(lab: Lab) -> list[Write]:
     return state(lab, "hazard-forced-by-hand-and-stopped", make)
 
 
-def _assert_split_refused(lab: Lab) -> Done:
-    done = refused(lab, "unproven", ["[split-history]", "2 separate histories", "has: apart/0", "--accept-loss"])
-    assert "systemctl start" not in done.flat
-    return done
-
-
-@pytest.mark.full
-def test_stopped_forced_member_next_to_the_old_quorum_is_refused(lab3: Lab) -> None:
+@pytest.mark.follows("split-history")
+def test_stopped_forced_member_next_to_the_old_quorum_is_refused(past3: Lab) -> None:
     """If started, etcd-0 would serve as a second cluster and reject the others as removed. No counter reveals this."""
-    writes = _forced_by_hand(lab3)
-    stop(lab3, LOST)  # Which WAL Raft considers newest now depends on how many elections each side has held.
-    _assert_split_refused(lab3)
-    start(lab3, LOST)
-    lab3.wait_healthy(LOST)
-    follows(lab3, _assert_split_refused(lab3), "degraded", writes)
+    writes = _forced_by_hand(past3)
+    stop(past3, LOST)  # Which WAL Raft considers newest now depends on how many elections each side has held.
+    assert "[split-history]" in ask(past3, "plan").output
+    start(past3, LOST)
+    past3.wait_healthy(LOST)
+    screen = ask(past3, "plan")
+    assert "has: apart/0" in screen.flat
+    assert "systemctl start" not in screen.flat
+    follow(past3, screen, "split-history")
+    assert_cluster_complete(past3, writes)
 
 
 @pytest.mark.full

@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, wait
+from lab import Lab, client, network, shell, wait
 from lab.parallel import in_parallel
+from tests.rehearsal import witnesses
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
@@ -145,15 +147,18 @@ def test_reprovisioned_host_declared_lost_does_not_block_the_recovery(lab3: Lab,
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members", "etcd-2 is NOT FENCED"])
 
 
-@full
-def test_unreachable_host_whose_etcd_is_running_is_refused(lab3: Lab) -> None:
-    """The hosts are not declared lost, and the advice must not suggest it."""
-    healthy_with_writes(lab3)
-    stop(lab3, ["etcd-0"])
-    _stop_sshd(lab3, LOST)
-    says = ["[host-still-running] etcd-1.example.com", *_listening_phrases(lab3), "Fix SSH", "Or power the host off"]
-    done = refused(lab3, "unproven", says)
-    assert "--lost" not in done.flat
+@pytest.mark.follows("host-still-running", "host-login-failed")
+def test_hosts_that_are_alive_are_not_given_up_and_ssh_is_repaired(past3: Lab) -> None:
+    stop(past3, ["etcd-0", "etcd-2"])
+    _stop_sshd(past3, ["etcd-1"])
+    past3.run("etcd-2", "echo 'sshd: ALL' >> /etc/hosts.deny")
+    screen = ask(past3, "recover")
+    assert "--lost etcd-1" not in screen.flat
+    by_hand = {"Fix SSH": lambda: past3.run("etcd-1", "systemctl start ssh")}
+    screen = follow(past3, screen, "host-still-running", by_hand=by_hand, is_over=False)
+    by_hand = {"/etc/hosts.deny": lambda: past3.run("etcd-2", "sed -i '/^sshd/d' /etc/hosts.deny")}
+    follow(past3, screen, "host-login-failed", by_hand=by_hand, rerun="recover")
+    past3.wait_healthy()
 
 
 @full
@@ -167,13 +172,18 @@ def test_healthy_cluster_without_ssh_is_refused(lab3: Lab) -> None:
     assert all(map(lab3.healthy, lab3.hosts))
 
 
-def test_partitioned_member_is_not_replaced(lab3: Lab) -> None:
-    healthy_with_writes(lab3)
-    firewall(lab3, "etcd-0", both_ways=True)
-    wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its leader", 30)
-    lab3.wait_healthy(LOST)
-    says = ["2 of 3 voting members respond", "[peer-port-blocked]", "cannot connect"]
-    refused(lab3, "degraded", says)
+@pytest.mark.follows("peer-port-blocked")
+def test_partitioned_member_is_not_replaced(past3: Lab) -> None:
+    firewall(past3, "etcd-0", both_ways=True)
+    wait.until(lambda: not past3.healthy("etcd-0"), "etcd-0 has lost its leader", 30)
+    past3.wait_healthy(LOST)
+    screen = ask(past3, "recover")
+    assert_outcome(screen, exit=6, outcome="refused", verdict="degraded", says=["cannot connect"])
+    assert screen.summary["changes_made"] == 0
+    namespace = network.namespace(past3.record, past3.host("etcd-0"))
+    open_ports = ["ip", "netns", "exec", namespace, "nft", "delete table inet hazard"]
+    done = follow(past3, screen, "peer-port-blocked", by_hand={"firewall": lambda: shell.run(open_ports)})
+    assert done.summary["changes_made"] == 0
 
 
 @full
@@ -304,13 +314,35 @@ def test_two_member_cluster_that_lost_one_is_recovered(lab3: Lab) -> None:
     recovers(lab3, writes, says)
 
 
-@full
-def test_member_missing_from_the_inventory_is_refused(lab3: Lab, tmp_path: Path) -> None:
-    broken(lab3, LOST, "destroyed")
-    inventory = edited(lab3, tmp_path / "inventory.yaml", (f"    {line_of(lab3, 'etcd-2')}\n", ""))
-    member = f"etcd-2.example.com ({lab3.host('etcd-2').peer_url})"
-    says = ["[member-not-in-inventory]", f"{member} is not in the inventory", "to etcd.hosts in the inventory"]
-    refused(lab3, "unproven", says, inventory=inventory)
+@pytest.mark.follows("host-not-declared-lost", "member-not-in-inventory", "auth-enabled")
+def test_incomplete_inventory_is_completed_as_advised(
+    past3: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One host is dead. The inventory lacks the emptied host and the credentials."""
+    root = ("--user", f"{client.ROOT.user}:{client.ROOT.password}")
+    for host in past3.hosts:  # Otherwise Requorum could log in with a member's certificate.
+        past3.etcdctl("etcd-0", *root, "user", "delete", host.name)
+    witnesses.witness_of(past3).start_again()
+    past3.break_hosts(["etcd-1"], "dead")
+    empty(past3, ["etcd-2"])
+    omitted = f"    {line_of(past3, 'etcd-2')}\n"
+    inventory = edited(past3, tmp_path / "inventory.yaml", (omitted, ""), ("  auth:", "  # auth:"))
+
+    def add_host() -> None:
+        edited(past3, inventory, ("  auth:", "  # auth:"))
+
+    screen = ask(past3, "plan", inventory=inventory)
+    by_hand = {f"`address: {past3.host('etcd-2').address}`": add_host}
+    codes = ("host-not-declared-lost", "member-not-in-inventory")
+    screen = follow(past3, screen, *codes, by_hand=by_hand, is_over=False)
+
+    def add_login() -> None:
+        monkeypatch.setenv("ETCD_ROOT_PASSWORD", client.ROOT.password)
+        [line] = re.findall(r"auth: \{.*\}", screen.output)
+        edited(past3, inventory, ("  auth:", f"  {line}\n  # auth:"))
+
+    follow(past3, screen, "auth-enabled", by_hand={"add this line": add_login})
+    past3.wait_healthy(["etcd-0"])
 
 
 @full
