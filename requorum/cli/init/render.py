@@ -183,7 +183,8 @@ def _access(host: DraftHost, probe: Probe | None) -> str:
 
 def _is_unreachable(probe: Probe) -> bool:
     """Return whether a host does not answer at all. That is normal in an outage, and the plan says what to do."""
-    return type(probe.error) in (UnreachableError, PortClosedError) and not probe.error.jump
+    error = probe.error
+    return error is not None and type(error) in (UnreachableError, PortClosedError) and not error.jump
 
 
 def _warnings(probes: Mapping[str, Probe]) -> list[str]:
