@@ -60,8 +60,6 @@ def advise_change(facts: HostFacts, instruction: str, place: str, *, needs_resta
     conf, advisor, runtime = facts.conf, facts.advisor, facts.unit.runtime
     if runtime.active_manifest and runtime.active_manifest in place:
         instruction += f" Leave no copy in {runtime.profile.directory}."
-        if not _is_running_member(facts):
-            return instruction
         when = "" if _count_members(facts) == 1 else ", so edit one host at a time"
         return f"Saving the manifest restarts etcd{when}. {instruction} {_describe_pause(facts)}".strip()
     if _is_running_member(facts) and (needs_restart or advisor.keeps_old_settings):

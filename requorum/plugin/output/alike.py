@@ -73,6 +73,15 @@ def merge_advice(texts: Iterable[tuple[str, str]], problems: Sequence[Problem]) 
     return unique(advice)
 
 
+def merge_tasks(tasks: Iterable[str], hosts: Collection[str]) -> list[str]:
+    """Return each task once for all the hosts that have it. The texts must be equal, because they contain commands."""
+    pairs = []
+    for task in tasks:
+        subject, _, text = task.partition(": ")
+        pairs.append((text, subject) if subject in hosts else (task, ""))
+    return [f"{', '.join(names)}: {text}" if any(names) else text for text, names in grouped(pairs).items()]
+
+
 def with_alike(failure: Failure, failures: Iterable[Failure]) -> Failure:
     """Return a failure with the problems and the advice of all hosts on which its phase failed in the same way."""
     same = [one for one in failures if (one.expected, one.codes) == (failure.expected, failure.codes)]

@@ -12,6 +12,7 @@ from requorum.etcd.tls.certificates import NO_CERTIFICATES
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANGED, Tally
 from requorum.plugin.output import last_block
+from requorum.plugin.output.alike import merge_tasks
 from requorum.plugin.output.layout import flowed, labelled, unique
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.screens.names import HostNames
@@ -110,7 +111,8 @@ def _describe_details(ending: Ending) -> list[str]:
             lines.append(labelled("members", members))
         lines += last_block.describe_writable(ended, ending.final)
     if run.changes or run.acts:
-        lines += [labelled("to do", flowed(names.shorten_subject(task))) for task in ended.by_hand]
+        tasks = merge_tasks(ended.by_hand, run.inventory.all_names)
+        lines += [labelled("to do", flowed(names.shorten_subject(task))) for task in tasks]
     return lines
 
 

@@ -68,7 +68,8 @@ def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[s
         return []
     edit = {"initial-cluster": format_member_list(members), "initial-cluster-state": "existing"}
     needed = {setting: value for setting, value in edit.items() if conf.get(setting) != value}
-    advice = advise_edit(facts, needed, needs_restart=False)
+    # The facts may be from before the run has put the manifest back.
+    advice = advise_edit(facts, needed, needs_restart=False, place=facts.unit.runtime.active_manifest)
     return [f"{facts.name}: etcd's manifest {' and '.join(faults)}. Correct that at a quiet time. {advice}"]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.common.problems import Problem
-from requorum.plugin.output.alike import merge_advice, merge_alike
+from requorum.plugin.output.alike import merge_advice, merge_alike, merge_tasks
 
 
 @pytest.mark.parametrize(
@@ -48,3 +48,8 @@ def test_a_remedy_names_its_hosts_unless_it_is_for_all() -> None:
 def test_one_text_that_names_several_hosts_is_shown_once() -> None:
     text = "Stop etcd on etcd-0 and etcd-1."
     assert merge_alike([("etcd-0", text), ("etcd-1", text)]) == [("etcd-0, etcd-1", text)]
+
+
+def test_only_equal_tasks_are_merged() -> None:
+    tasks = ["a: Use 192.0.2.1.", "Note: done.", "b: Use 192.0.2.1.", "c: Use 192.0.2.3."]
+    assert merge_tasks(tasks, ["a", "b", "c"]) == ["a, b: Use 192.0.2.1.", "Note: done.", "c: Use 192.0.2.3."]
