@@ -14,6 +14,7 @@ from lab.parallel import in_parallel
 from lab.writer import Write
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import StepBegan, StepEnded
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
@@ -159,17 +160,33 @@ def test_emptied_host_is_never_the_survivor(lab3: Lab, tmp_path: Path) -> None:
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     says = [
         "Its WAL contains no writes",
-        "restore the cluster from a snapshot",
+        "--restore SNAPSHOT",
     ]
     refused(lab3, "unproven", says, inventory=inventory)
 
 
-@full
-def test_cluster_with_every_member_emptied_is_refused(lab3: Lab) -> None:
-    healthy_with_writes(lab3)
-    empty(lab3, lab3.hosts)
-    says = ["[no-usable-data]", "restore the cluster from a snapshot"]
-    refused(lab3, "unproven", says, of_all=True)
+@pytest.mark.follows("data-damaged", "no-usable-data")
+def test_damaged_member_is_replaced_and_its_backup_restores_an_emptied_cluster(past3: Lab) -> None:
+    stop(past3, ["etcd-2"])
+    past3.run("etcd-2", "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=12 conv=notrunc")
+    follow(past3, ask(past3, "check"), "data-damaged")
+    empty(past3, past3.hosts)
+    screen = ask(past3, "recover")
+    assert (screen.exit, screen.summary["changes_made"]) == (6, 0)
+    follow(past3, screen, "no-usable-data")
+
+
+@pytest.mark.follows("other-cluster-bootstrapped")
+def test_original_data_replaces_the_cluster_of_an_emptied_majority(past3: Lab) -> None:
+    stop(past3, past3.hosts)
+    empty(past3, LOST)
+    for host in LOST:
+        write_conf(past3, host, "ETCD_INITIAL_CLUSTER_STATE", "new")
+    start(past3, LOST)
+    past3.wait_healthy(LOST)
+    past3.etcdctl("etcd-1", "put", "only", "here")
+    stop(past3, LOST)  # The witness would take that cluster for its own, and write to it.
+    follow(past3, ask(past3, "plan"), "other-cluster-bootstrapped")
 
 
 def _assert_reported_as_empty(lab: Lab) -> None:

@@ -14,9 +14,11 @@ import pytest
 from lab import Lab, docker, pods, wait
 from lab.parallel import in_parallel
 from lab.writer import Write
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import (
     LATER,
     LOST,
+    assert_never_forced,
     assert_preconditions_pass,
     plans_start,
     recovers,
@@ -64,12 +66,16 @@ def _follow(lab: Lab, refusal: Done, writes: list[Write]) -> None:
     assert_cluster_complete(lab, writes)
 
 
-@full
+@pytest.mark.follows("misplaced-data", "emptied-voter-not-stopped", "data-not-in-place")
 def test_data_moved_aside_by_hand_is_put_back(past3: Lab) -> None:
     writes = _behind(past3)
     in_parallel(lambda host: past3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
-    done = refused(past3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--replace"])
-    _follow(past3, done, writes)
+    screen = ask(past3, "plan")
+    assert "run `recover` with `--fence`" in screen.flat
+    assert "[emptied-voter-not-stopped]" not in ask(past3, "recover", "--fence").output
+    screen = follow(past3, screen, "misplaced-data", "emptied-voter-not-stopped", is_over=False)
+    assert_never_forced(follow(past3, screen, "data-not-in-place"))
+    assert_cluster_complete(past3, writes)
 
 
 @full

@@ -209,3 +209,13 @@ def test_the_advice_of_a_check_starts_stopped_members(past3: Lab) -> None:
     stop(past3, ["etcd-0", "etcd-1"])
     past3.run("etcd-1", GIVE_TO_ROOT)
     follow(past3, ask(past3, "check"), "member-stopped", "data-permissions")
+
+
+@pytest.mark.follows("member-exits")
+def test_the_advice_for_a_rejected_setting_brings_the_member_back(past3: Lab) -> None:
+    path = "/etc/etcd/etcd.conf"
+    stop(past3, ["etcd-0"])
+    past3.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=many >> {path}; {past3.runtime.start}")
+    by_hand = {"Correct": lambda: past3.run("etcd-0", f"sed -i '/=many$/d' {path}")}
+    follow(past3, ask(past3, "recover"), "member-exits", by_hand=by_hand)
+    past3.wait_healthy()

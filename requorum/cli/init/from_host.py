@@ -420,7 +420,7 @@ def draft_from_members(membership: Membership, given: DraftHost) -> Draft:
     address_of, ssh = _addressing(given.address, source), given.ssh
     if address_of is None and len(peers) > 1 and not given.is_local:
         notes.append(
-            f"SSH reaches this member at {given.address}, which is none of its addresses in etcd. The other hosts have "
+            f"SSH reaches this member at {given.address}, which is in none of its URLs in etcd. The other hosts have "
             "their peer addresses: correct them if SSH needs others."
         )
         if given.address in THIS_MACHINE:  # a forwarded port says nothing about the other hosts
