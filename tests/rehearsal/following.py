@@ -59,7 +59,7 @@ def follow(
         rerun: the verb to repeat if the screen says so in words, and prints no command.
     """
     for code in codes:
-        assert f"[{code}]" in screen.output, f"expected [{code}] in:\n{screen.output}"
+        assert _names(screen.output, code), f"expected [{code}] in:\n{screen.output}"
     for words in by_hand or {}:
         assert flatten(words) in screen.flat, f"expected {words!r} in:\n{screen.output}"
     assert not wait_for_host or "one host at a time" in screen.flat, screen.output
@@ -83,9 +83,14 @@ def follow(
     if screen.summary["mode"] == "checks" and words[0] != "check":  # A recovery does not look for everything.
         afterwards = _run_requorum(lab, ["check", "-i", words[words.index("-i") + 1]]).output
     for code in codes:
-        assert f"[{code}]" not in afterwards, f"[{code}] remains:\n{afterwards}"
+        assert not _names(afterwards, code), f"[{code}] remains:\n{afterwards}"
     followed.update(codes)
     return last
+
+
+def _names(output: str, code: str) -> bool:
+    """Return whether a screen has a problem. That of a failed survey has its code in parentheses."""
+    return f"[{code}]" in output or f"({code})" in output
 
 
 def _list_commands(screen: Done, placeholders: Mapping[str, str]) -> list[Shell]:

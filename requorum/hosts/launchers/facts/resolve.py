@@ -544,12 +544,14 @@ def _as_error(problem: Problem, *without_host: str, is_blank: bool) -> Discovery
 def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
     """Return the error for a node of Kubernetes on which neither a unit nor a manifest runs etcd."""
     summary = f"The manifest of etcd's static pod is neither at {KUBEADM.manifest} nor at {KUBEADM.aside}."
-    if found.processes:
-        summary += f" etcd is still running as process {min(found.processes)}."
+    # A unit on the node may run another application's etcd.
+    in_pods = [pid for pid, group in found.processes.items() if "kubepods" in group]
+    if in_pods:
+        summary += f" etcd is still running as process {min(in_pods)}."
     if found.data:
         summary += f" There is etcd data in {', '.join(found.data)}."
     # In the manifest directory, the manifest of a host without data would bootstrap an empty cluster.
-    to = KUBEADM.manifest if found.processes else KUBEADM.aside
+    to = KUBEADM.manifest if in_pods else KUBEADM.aside
     if moved := found.moved_manifests:
         summary += f" These files are manifests of etcd: {', '.join(moved)}."
         is_clear = len(moved) == 1 and "/kubeadm-backup-" not in moved[0]

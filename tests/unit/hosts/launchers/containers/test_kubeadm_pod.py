@@ -107,6 +107,7 @@ def test_moved_manifest_is_located(host: FakeSystemdHost, moved: str, is_running
     host.write({moved: MANIFEST, **DATA, **API_SERVER, **PACKAGED})
     if is_running:
         host.process(7, "/kubepods/x")
+    host.process(6, "/system.slice/other.service")
     error = error_on(host)
     assert (error.problem.code, error.is_blank) == ("manifest-missing", False)
     assert f"  mv {moved} {HOME if is_running else KUBEADM.aside}" in error.problem.remedy.splitlines()
