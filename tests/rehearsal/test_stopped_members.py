@@ -7,7 +7,7 @@ from itertools import permutations
 
 import pytest
 
-from lab import Lab
+from lab import Lab, compose
 from lab.parallel import in_parallel
 from lab.writer import Write
 from tests.rehearsal.following import ask, follow
@@ -212,10 +212,19 @@ def test_the_advice_of_a_check_starts_stopped_members(past3: Lab) -> None:
 
 
 @pytest.mark.follows("member-exits")
-def test_the_advice_for_a_rejected_setting_brings_the_member_back(past3: Lab) -> None:
-    path = "/etc/etcd/etcd.conf"
-    stop(past3, ["etcd-0"])
-    past3.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=many >> {path}; {past3.runtime.start}")
-    by_hand = {"Correct": lambda: past3.run("etcd-0", f"sed -i '/=many$/d' {path}")}
-    follow(past3, ask(past3, "recover"), "member-exits", by_hand=by_hand)
-    past3.wait_healthy()
+@pytest.mark.parametrize("topology", ["external", "compose"])
+def test_the_advice_for_a_rejected_setting_brings_the_member_back(labs: Callable[..., Lab], topology: str) -> None:
+    lab = labs(topology=topology, past=True)
+    if topology == "compose":
+        path = "/opt/etcd/compose.yaml"
+        spoil = f"sed -i '/- --name/i\\      - --max-snapshots=many' {path} && {compose.COMMAND} up --detach"
+    else:
+        path = "/etc/etcd/etcd.conf"
+        spoil = lab.runtime.start
+        lab.run("etcd-0", lab.runtime.stop, timeout=120)
+        lab.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=many >> {path}")
+    lab.run("etcd-0", spoil, timeout=120)
+    screen = ask(lab, "recover")
+    by_hand = {"Correct": lambda: lab.run("etcd-0", f"sed -i '/=many$/d' {path}")}
+    follow(lab, screen, "member-exits", by_hand=by_hand)
+    lab.wait_healthy()
