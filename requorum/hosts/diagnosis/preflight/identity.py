@@ -26,7 +26,9 @@ def advise_renaming(facts: HostFacts) -> str:
 def advise_own_peer_url(facts: HostFacts) -> str:
     """Return how to advertise the host's own address to the peers, with the present scheme and port."""
     address = _find_own_address(facts)
-    present = urlsplit(next(iter(facts.conf.peer_urls), "http://"))
+    # The default of the advertised URL would turn off TLS for a member that listens with it.
+    written = split_urls(facts.conf.get(PEER_URLS) or facts.conf.get(_LISTEN))
+    present = urlsplit(next(iter(written), "http://"))
     advice = advise_peer_urls(facts, (_format_url(present.scheme, address or _PLACEHOLDER, present.port),))
     return advice if address else f"{_PLACEHOLDER} is the address at which the other hosts reach this one. {advice}"
 

@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 
 from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_starts_at_boot
+from requorum.hosts.diagnosis.preflight.identity import advise_own_peer_url
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.advice import advise_edit, advise_restart
 from requorum.hosts.launchers.runtimes.static_pod.problems import check_node_service
-from tests.unit.builders import emptied, healthy, leaderless, members, peer, process, stopped
+from tests.unit.builders import conf, emptied, healthy, leaderless, members, peer, process, stopped
 from tests.unit.hosts.launchers.runtimes import compose_hosts
 from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import as_pod, configured
 
@@ -94,3 +95,10 @@ def test_a_temporary_mask_needs_its_own_option() -> None:
 def test_the_definition_of_a_pod_is_its_manifest() -> None:
     facts = configured(healthy(0))
     assert facts.advisor.definition_command(facts) == "cat /etc/kubernetes/manifests/etcd.yaml"
+
+
+def test_a_missing_peer_url_keeps_the_tls_of_the_listener() -> None:
+    settings = conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS="", ETCD_LISTEN_PEER_URLS="https://0.0.0.0:2380")
+    advice = advise_own_peer_url(replace(emptied(0), conf=settings))
+    assert "ETCD_INITIAL_ADVERTISE_PEER_URLS=https://" in advice
+    assert "http://" not in advice
