@@ -68,7 +68,9 @@ def merge_advice(texts: Iterable[tuple[str, str]], problems: Sequence[Problem]) 
     everywhere = {*(host for host, _ in pairs), *(one.host for one in problems)} - {""}
     advice = []
     for hosts, text in merge_alike(pairs):
-        is_clear = set(hosts.split(", ")) == everywhere or hosts in text.partition("\n")[0]
+        # A host's name in a value, such as a member list, does not say whom the advice is for.
+        prose = re.sub(r"`[^`]*=[^`]*`", "", text.partition("\n")[0])
+        is_clear = set(hosts.split(", ")) == everywhere or hosts in prose
         advice.append(text if is_clear else f"For {hosts}:\n{text}")
     return unique(advice)
 

@@ -53,3 +53,8 @@ def test_one_text_that_names_several_hosts_is_shown_once() -> None:
 def test_only_equal_tasks_are_merged() -> None:
     tasks = ["a: Use 192.0.2.1.", "Note: done.", "b: Use 192.0.2.1.", "c: Use 192.0.2.3."]
     assert merge_tasks(tasks, ["a", "b", "c"]) == ["a, b: Use 192.0.2.1.", "Note: done.", "c: Use 192.0.2.3."]
+
+
+def test_a_host_in_a_value_does_not_replace_the_heading() -> None:
+    texts = [("m0", "In /a, set `--initial-cluster=m0=x,m1=y`."), ("m1", "In /b, set `MEMBERS=m0=x,m1=y`.")]
+    assert [advice.partition("\n")[0] for advice in merge_advice(texts, [])] == ["For m0:", "For m1:"]
