@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,8 @@ import pytest
 from lab import Lab, checksums, flannel, masters
 from tests.rehearsal.ansible_inventories import Inventories
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import firewall
+from tests.rehearsal.following import ask, follow
+from tests.rehearsal.hazards import edited, firewall, put, stop, take_port
 from tests.rehearsal.runbook_runs import Done, assert_outcome, broken, run
 
 WITH_MASTERS = ("static-pod", "colocated")
@@ -107,3 +109,54 @@ def test_checks_skip_what_they_cannot_read(lab3: Lab, tmp_path: Path) -> None:
         "The host reaches the others (etcd-1.example.com, etcd-2.example.com could not be included)",
     ]
     assert_outcome(checked, exit=1, outcome="failed", verdict="unproven", says=says)
+
+
+@pytest.mark.full
+@pytest.mark.follows("backup-no-space", "etcdctl-missing", "clock-skew", "backup-missing")
+def test_the_advice_of_a_check_makes_a_cluster_ready(past3: Lab, tmp_path: Path) -> None:
+    """The hosts share the kernel's clock, so a wrapper of `date` stands for a wrong one."""
+    inventory = edited(past3, tmp_path / "inventory.yaml", (str(past3.record.backups), str(tmp_path / "backups")))
+    follow(past3, ask(past3, "check", inventory=inventory), "backup-missing")
+
+    past3.run("etcd-0", "mkdir -p /backup && mount -t tmpfs -o size=1m tmpfs /backup")
+    by_hand = {"enlarge it": lambda: past3.run("etcd-0", "mount -o remount,size=2g /backup")}
+    follow(past3, ask(past3, "check"), "backup-no-space", by_hand=by_hand)
+
+    past3.run("etcd-2", "mv /bin/date /bin/date.real")
+    put(past3, "etcd-2", "/bin/date", '#!/bin/sh\nexec /bin/date.real -d "2 minutes" "$@"\n', mode="0755")
+    by_hand = {"Correct": lambda: past3.run("etcd-2", "mv /bin/date.real /bin/date")}
+    follow(past3, ask(past3, "check"), "clock-skew", by_hand=by_hand)
+
+    stop(past3, ["etcd-1"])
+    past3.run("etcd-1", "mv /usr/bin/etcdctl /root/")
+    by_hand = {"Install": lambda: past3.run("etcd-1", "mv /root/etcdctl /usr/bin/")}
+    follow(past3, ask(past3, "recover"), "etcdctl-missing", by_hand=by_hand)
+
+
+@pytest.mark.full
+@pytest.mark.follows("unit-masked", "port-in-use", "data-no-space")
+def test_the_advice_of_a_refusal_lets_stopped_members_start(past3: Lab) -> None:
+    stop(past3, past3.hosts)
+    for host in ("etcd-0", "etcd-2"):
+        past3.run(host, "systemctl mask etcd")
+    take_port(past3, "etcd-1", 2380)
+    data = past3.record.spec.data_dir
+
+    def on_small_disks(script: str) -> None:
+        for host in ("etcd-1", "etcd-2"):
+            past3.run(host, script)
+
+    on_small_disks(
+        f"cp -a {data}/member /root/ && mount -t tmpfs -o size=300m,mode=700 tmpfs {data} && chown etcd: {data} && "
+        f"mv /root/member {data}/ && ! cat /dev/zero > {data}/fill"
+    )
+    by_hand: dict[str, dict[str, Callable[[], object]]] = {
+        "port-in-use": {"Stop that program": lambda: past3.run("etcd-1", "systemctl stop other")},
+        "data-no-space": {"enlarge it": lambda: on_small_disks(f"mount -o remount,size=1g {data}")},
+        "unit-masked": {},
+    }
+    screen = ask(past3, "recover")
+    while by_hand:  # A screen has the advice for one cause.
+        code = re.findall(r"^cause +\[([a-z-]+)\]", screen.output, re.MULTILINE)[0]
+        work = by_hand.pop(code)
+        screen = follow(past3, screen, code, by_hand=work, is_over=not by_hand)

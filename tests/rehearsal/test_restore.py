@@ -9,6 +9,7 @@ import pytest
 
 from lab import Lab, checksums, masters, wait, writer
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.following import ask, follow
 from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, assert_no_secret, enable_auth, with_auth
 from tests.rehearsal.member_logs import assert_explained
 from tests.rehearsal.openshift_masters import assert_masters_serve, cached_services, create_service
@@ -232,3 +233,18 @@ def test_static_pods_are_restored_and_api_servers_restarted(labs: Labs, tmp_path
     assert_succeeded(run(lab, "--restore", str(backup)), "3 of 3 members")
     assert_restored(lab, original)
     assert_masters_serve(lab, list(lab.hosts), ["before"], "after")
+
+
+@pytest.mark.full
+@pytest.mark.follows("snapshot-not-found", "snapshot-damaged", "restore-would-lose-data")
+def test_the_advice_leads_from_an_unusable_snapshot_to_a_restore(past3: Lab, tmp_path: Path) -> None:
+    original = fill(past3)
+    backup = back_up(past3, tmp_path / "backups")
+    put(past3, past3.hosts[0], LATE_KEY, b"lost")
+    damaged = tmp_path / "backups/latest.db"
+    follow(past3, ask(past3, "recover", "--restore", str(damaged)), "snapshot-not-found", is_over=False)
+
+    damaged.write_bytes((backup / "snapshot.db").read_bytes().replace(b"overwritten", b"Overwritten"))
+    refusal = follow(past3, ask(past3, "recover", "--restore", str(damaged)), "snapshot-damaged", is_over=False)
+    follow(past3, refusal, "restore-would-lose-data")
+    assert_restored(past3, original)
