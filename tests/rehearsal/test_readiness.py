@@ -111,7 +111,6 @@ def test_checks_skip_what_they_cannot_read(lab3: Lab, tmp_path: Path) -> None:
     assert_outcome(checked, exit=1, outcome="failed", verdict="unproven", says=says)
 
 
-@pytest.mark.full
 @pytest.mark.follows("backup-no-space", "etcdctl-missing", "clock-skew", "backup-missing")
 def test_the_advice_of_a_check_makes_a_cluster_ready(past3: Lab, tmp_path: Path) -> None:
     """The hosts share the kernel's clock, so a wrapper of `date` stands for a wrong one."""
@@ -133,7 +132,6 @@ def test_the_advice_of_a_check_makes_a_cluster_ready(past3: Lab, tmp_path: Path)
     follow(past3, ask(past3, "recover"), "etcdctl-missing", by_hand=by_hand)
 
 
-@pytest.mark.full
 @pytest.mark.follows("unit-masked", "port-in-use", "data-no-space")
 def test_the_advice_of_a_refusal_lets_stopped_members_start(past3: Lab) -> None:
     stop(past3, past3.hosts)

@@ -235,7 +235,6 @@ def test_static_pods_are_restored_and_api_servers_restarted(labs: Labs, tmp_path
     assert_masters_serve(lab, list(lab.hosts), ["before"], "after")
 
 
-@pytest.mark.full
 @pytest.mark.follows("snapshot-not-found", "snapshot-damaged", "restore-would-lose-data")
 def test_the_advice_leads_from_an_unusable_snapshot_to_a_restore(past3: Lab, tmp_path: Path) -> None:
     original = fill(past3)
