@@ -33,6 +33,9 @@ EXPLAINED_BY_REFUSAL = frozenset({"check-host-unreachable"})
 CHOICES_OF_HISTORY = frozenset({"cloned-member", "foreign-cluster", "other-cluster-bootstrapped", "split-history"})
 """The diagnosis asks with one of these which history to keep. What a check says of each host's history adds nothing."""
 
+CAUSE_ON_SAME_HOST = {"certificate-name-missing": "peer-url-mismatch"}
+"""A problem is a consequence if its host has this other one too. No certificate is meant for a wrong address."""
+
 PRECAUTIONS = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped"})
 """These say what to avoid while another problem is being resolved."""
 
@@ -66,6 +69,8 @@ def find_causes(blocking: Sequence[Problem], observed: Sequence[Problem]) -> Cau
         observed: the problems of the failed steps, in the order of the steps.
     """
     problems = list(dict.fromkeys((*blocking, *observed)))
+    present = {(problem.code, problem.host) for problem in problems}
+    problems = [problem for problem in problems if (CAUSE_ON_SAME_HOST.get(problem.code), problem.host) not in present]
     precautions = [problem for problem in problems if problem.code in PRECAUTIONS and not problem.decisions]
     if all(problem in precautions for problem in blocking):
         precautions = []  # Nothing else is in the way, so they are the cause.

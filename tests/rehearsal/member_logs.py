@@ -123,7 +123,8 @@ def _is_log_in_use(cluster: Cluster, member: Member) -> bool:
 
 
 def _is_refused_client(fault: Finding) -> bool:
-    return fault.situation.name in _REFUSALS and not _NAMES_PEER.search(fault.line)
+    is_anonymous = "didn't provide a certificate" in fault.line  # A member always shows one, even if it is invalid.
+    return fault.situation.name in _REFUSALS and (is_anonymous or not _NAMES_PEER.search(fault.line))
 
 
 def _find_faults(log: str) -> list[Finding]:

@@ -212,19 +212,20 @@ def test_the_advice_of_a_check_starts_stopped_members(past3: Lab) -> None:
 
 
 @pytest.mark.follows("member-exits")
-@pytest.mark.parametrize("topology", ["external", "compose"])
+@pytest.mark.parametrize("topology", ["external", "compose", pytest.param("static-pod", marks=pytest.mark.full)])
 def test_the_advice_for_a_rejected_setting_brings_the_member_back(labs: Callable[..., Lab], topology: str) -> None:
     lab = labs(topology=topology, past=True)
+    host = lab.hosts[0]
     if topology == "compose":
         path = "/opt/etcd/compose.yaml"
         spoil = f"sed -i '/- --name/i\\      - --max-snapshots=many' {path} && {compose.COMMAND} up --detach"
     else:
         path = "/etc/etcd/etcd.conf"
         spoil = lab.runtime.start
-        lab.run("etcd-0", lab.runtime.stop, timeout=120)
-        lab.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=many >> {path}")
-    lab.run("etcd-0", spoil, timeout=120)
+        lab.run(host, lab.runtime.stop, timeout=120)
+        lab.run(host, f"echo ETCD_SNAPSHOT_COUNT=many >> {path}")
+    lab.run(host, spoil, timeout=120)
     screen = ask(lab, "recover")
-    by_hand = {"Correct": lambda: lab.run("etcd-0", f"sed -i '/=many$/d' {path}")}
+    by_hand = {"Correct": lambda: lab.run(host, f"sed -i '/=many$/d' {path}")}
     follow(lab, screen, "member-exits", by_hand=by_hand)
     lab.wait_healthy()

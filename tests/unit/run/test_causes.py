@@ -78,3 +78,10 @@ def test_a_decision_is_shown_with_what_else_blocks_its_command():
     assert find_causes([LOST, problem("clock-skew"), foreseen], []) == Causes(
         (LOST, problem("clock-skew")), (), (foreseen,)
     )
+
+
+def test_a_wrong_peer_url_comes_before_the_certificate_that_lacks_it():
+    lacking, elsewhere = (Problem("certificate-name-missing", host, "It lacks a name.", "Renew it.") for host in "ab")
+    wrong_url = Problem("peer-url-mismatch", "a", "The URL is wrong.", "Correct it.")
+    assert find_causes([lacking, wrong_url], []).first == (wrong_url,)
+    assert find_causes([elsewhere, wrong_url], []).first == (elsewhere,)
