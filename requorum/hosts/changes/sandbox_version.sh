@@ -23,6 +23,10 @@ same_etcd() {
             rejected+="${rejected:+ and }$path, version ${version:-unknown}"
         fi
     done
+    if [ -z "$surveyed_version" ]; then
+        echo "The version of this member's etcd is not known." >&2
+        return 1
+    fi
     echo "The copy must be tested with etcd $surveyed_version, the version that this member runs." \
         "Found: ${rejected:-none}. Rerun. Requorum surveys again and," \
         "if the container engine works, extracts etcd from the image." >&2

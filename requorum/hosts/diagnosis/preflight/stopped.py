@@ -300,5 +300,5 @@ def exit_problem(facts: HostFacts, reason: str = "") -> Problem:
         finding = "A copy of its data starts in a sandbox, so the cause is outside the data."
     elif data and data.trial:
         finding += f" A copy could not be tested: {data.trial.obstacle.removesuffix('.')}."
-    remedy = lines(remedy_for(facts), "Then rerun this command.")
+    remedy = lines(remedy_for(facts, has_shown_error=bool(reason) and ended == reason), "Then rerun this command.")
     return Problem(EXITS, facts.name, lines(ended, finding), remedy)
