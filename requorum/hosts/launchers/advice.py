@@ -23,6 +23,7 @@ from requorum.common import invocation
 from requorum.common.wording import RERUN, command, lines
 from requorum.etcd.api.responses import Member
 from requorum.etcd.config.model import FORCE_FLAG, EtcdConfig
+from requorum.etcd.config.quadlet import is_container_file
 from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.member_process import process_with_detached_files
@@ -114,9 +115,22 @@ def describe_values(facts: HostFacts, edit: Edit) -> str:
             phrases.append(f"set `{name if conf.source.is_editable else setting}: {value}`")
         elif name == setting:  # Its spelling was not observed.
             phrases.append(f"set `{setting}` to `{value}` (as a flag or a variable, but never both)")
+        elif setting not in conf.settings and conf.source.needs_reload(conf.place):
+            phrases.append(_describe_addition_to_unit(conf, f"{name}={value}"))
         else:  # Docker and the kubelet would pass quotes on to etcd.
             phrases.append(f"set `{name}={value if conf.source.is_editable else quote(value)}`")
     return " and ".join(phrases)
+
+
+def _describe_addition_to_unit(conf: EtcdConfig, assignment: str) -> str:
+    """Return how to add a flag or a variable to a unit or a Quadlet file, which would not take it as a line of its own."""
+    if assignment.startswith("-"):
+        return f"append `{assignment}` to etcd's command line"
+    if is_container_file(conf.place):
+        return f"add `Environment={assignment}` under `[Container]`"
+    if conf.launch and conf.launch.image:
+        return f"add `--env {assignment}` to the command that runs the container, before the image"
+    return f"add `Environment={assignment}` under `[Service]`"
 
 
 def _find_indirect_line(conf: EtcdConfig, setting: str) -> int:

@@ -21,6 +21,7 @@ from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.hosts.diagnosis.bump import can_bump
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.hosts.diagnosis.hazards.other_process import other_processes
 from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.hosts.diagnosis.preflight.clocks import clock_advice
 from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, advise_renaming
@@ -283,7 +284,8 @@ def _check_settings(facts: HostFacts) -> list[Problem]:
 
 def _setting_missing(facts: HostFacts, setting: str) -> Problem:
     summary = f"{facts.conf.place} does not set {facts.conf.spell(setting)}."
-    in_use = next(filter(None, (process.setting(setting) for process in facts.processes)), "")
+    own_processes = [process for process in facts.processes if process not in other_processes(facts)]
+    in_use = next(filter(None, (process.setting(setting) for process in own_processes)), "")
     remedy = advise_edit(facts, {setting: in_use or "VALUE"}, needs_restart=False)
     if not in_use:
         remedy = f"VALUE is the one that this member had at its last start. {remedy}"

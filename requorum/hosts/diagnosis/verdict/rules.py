@@ -503,13 +503,15 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
         hosts_by_reason.setdefault(reason, []).append(name)
     reasons = [f"{', '.join(names)}: {reason}" for reason, names in hosts_by_reason.items()]
     summary = lines("No reached host has readable member data.", *reasons)
-    milder = list(dict.fromkeys(map(_advise_on_failed_start, failing)))
+    # Members without data bootstrap an empty cluster as soon as they can start, so that must wait for every other host.
+    milder = []
     if unreached:
-        milder.append(
-            f"First get access to {', '.join(problem.host for problem in unreached)}, which may have the data."
-        )
-    elif failing or any(facts.data is not None and facts.data.unwritten for facts in current):
-        milder.append("If this cluster is new and never had any data, start etcd on its hosts by hand.")
+        milder = [f"First get access to {', '.join(problem.host for problem in unreached)}, which may have the data."]
+    elif failing:
+        milder = ["Only if this cluster is new and never had any data, let etcd start on its hosts."]
+        milder += dict.fromkeys(map(_advise_on_failed_start, failing))
+    elif any(facts.data is not None and facts.data.unwritten for facts in current):
+        milder = ["If this cluster is new and never had any data, start etcd on its hosts by hand."]
     remedy = lines(*milder, f"{'Otherwise,' if milder else 'You can'} restore the cluster from a snapshot.")
     evidence = Evidence.DAMAGED_DATA if damaged else Evidence.MISSING_DATA
     return [

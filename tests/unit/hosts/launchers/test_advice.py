@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.config.unit import UnitSource
 from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_starts_at_boot
 from requorum.hosts.diagnosis.preflight.identity import advise_own_peer_url
 from requorum.hosts.facts.host import HostFacts
@@ -102,3 +103,21 @@ def test_a_missing_peer_url_keeps_the_tls_of_the_listener() -> None:
     advice = advise_own_peer_url(replace(emptied(0), conf=settings))
     assert "ETCD_INITIAL_ADVERTISE_PEER_URLS=https://" in advice
     assert "http://" not in advice
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "expected"),
+    [
+        ("/u/etcd.service", "[Service]\nExecStart=/usr/bin/etcd\n", "`Environment=ETCD_NAME=m0` under `[Service]`"),
+        ("/u/etcd.service", "[Service]\nExecStart=/usr/bin/etcd --data-dir=/d\n", "append `--name=m0`"),
+        (
+            "/q/etcd.container",
+            "[Container]\nImage=etcd\nNetwork=host\nVolume=/d:/d\nEnvironment=ETCD_DATA_DIR=/d\nExec=etcd\n",
+            "`Environment=ETCD_NAME=m0` under `[Container]`",
+        ),
+    ],
+)
+def test_a_new_setting_in_a_unit_is_written_as_systemd_reads_it(path: str, text: str, expected: str) -> None:
+    paths = ("/run/etcd.service", path) if path.endswith(".container") else (path,)
+    config = UnitSource("etcd.service", paths, {"H": "m0"}, "3.5.16").parse({path: text})
+    assert expected in advise_edit(replace(stopped(0), conf=config), {"name": "m0"})

@@ -37,6 +37,14 @@ def test_a_directory_that_etcd_cannot_write_to_gets_its_command() -> None:
     assert "  install -d -m 700 -o etcd '/srv/my data'" in problem.remedy.splitlines()
 
 
+def test_members_without_data_are_not_helped_to_start_while_a_host_is_unreachable() -> None:
+    facts = b.emptied(0)
+    provisions = replace(facts.machine.provisions, denied=(Denied("/var/lib/etcd", "own", True),))
+    denied = replace(facts, ending=DENIED, machine=replace(facts.machine, provisions=provisions))
+    problem = refusal(denied, b.emptied(1), b.unreachable(2))
+    assert ("permission denied" in problem.summary, "install" in problem.remedy) == (True, False)
+
+
 def test_an_exit_that_follows_from_the_missing_data_is_not_named_as_its_cause() -> None:
     ending = Ending(1, status=1, errors=("C | etcdmain: cannot fetch cluster info from peer urls",))
     assert refusal(replace(b.emptied(0), ending=ending)) == refusal(b.emptied(0))
