@@ -123,8 +123,7 @@ def _is_log_in_use(cluster: Cluster, member: Member) -> bool:
 
 
 def _is_refused_client(fault: Finding) -> bool:
-    is_anonymous = "didn't provide a certificate" in fault.line  # A member always shows one, even if it is invalid.
-    return fault.situation.name in _REFUSALS and (is_anonymous or not _NAMES_PEER.search(fault.line))
+    return fault.situation.name in _REFUSALS and not _NAMES_PEER.search(fault.line)
 
 
 def _find_faults(log: str) -> list[Finding]:

@@ -125,7 +125,7 @@ def test_under_compose(labs: Labs) -> None:
 
 
 def expire_certificates(lab: Lab, host: str) -> None:
-    """Let everything expire that kubeadm has issued for a year, and restart the API server, as a reboot would."""
+    """Let everything expire that kubeadm has issued for a year, and restart the pods, as a reboot would."""
 
     def read(name: str) -> bytes:
         return lab.run(host, f"cat {name}").stdout.encode()
@@ -153,9 +153,8 @@ def expire_certificates(lab: Lab, host: str) -> None:
         [valid] = re.findall(rb"client-certificate-data: (\S+)", read(path))
         expired = base64.b64encode(expire(base64.b64decode(valid), "ca"))
         assert rewrite(lab, host, path, re.escape(valid.decode()), expired.decode())
-    lab.run(
-        host, "install -D /etc/kubernetes/admin.conf ~/.kube/config; kill -9 $(pidof kube-apiserver kube-scheduler)"
-    )
+    lab.run(host, "install -D /etc/kubernetes/admin.conf ~/.kube/config")
+    lab.run(host, "kill -9 $(pidof kube-apiserver kube-scheduler) $(pgrep -f '^etcd --advertise')")
 
 
 def kubectl_works(lab: Lab, host: str) -> bool:

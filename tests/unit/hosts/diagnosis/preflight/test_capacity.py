@@ -297,7 +297,7 @@ def test_the_advised_quota_is_set_where_the_member_reads_it():
 
     host = replace(FULL, conf=units.parsed({units.OWN: units.unit(f"ExecStart=/usr/bin/etcd{units.flags()}")}))
     [problem] = check_quota(host, host)
-    assert f"In {units.OWN}, set `{FLAG}{8 * GIB}`" in problem.remedy
+    assert f"In {units.OWN}, append `{FLAG}{8 * GIB}`" in problem.remedy
     assert "systemctl daemon-reload" in problem.remedy
 
     host = in_container(FULL)
