@@ -112,6 +112,18 @@ def delaying(lab: Lab, host: str | Host, seconds: float) -> Iterator[None]:
         yield
 
 
+@contextmanager
+def throttling(lab: Lab, host: str | Host, kilobytes_per_second: int) -> Iterator[None]:
+    """Limit the rate at which a host receives large packets. Small ones, such as heartbeats, still pass at once."""
+    nft = ["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft"]
+    rule = f"iifname != lo meta length > 1000 limit rate over {kilobytes_per_second} kbytes/second drop"
+    run([*nft, f"table inet throttle {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}"])
+    try:
+        yield
+    finally:
+        run([*nft, "delete table inet throttle"])
+
+
 def _open_interface(name: str) -> socket.socket:
     interface = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     interface.setsockopt(_SOL_PACKET, _PACKET_VNET_HDR, 1)

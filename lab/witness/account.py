@@ -8,12 +8,12 @@ from __future__ import annotations
 import itertools
 import json
 import re
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 from typing import Any
+
+from lab.witness.loss import AbsentWrite, StatedLoss, describe_loss, judge_loss, to_monotonic
 
 Summary = dict[str, Any]
 
@@ -31,57 +31,54 @@ class Seen:
     began: float
     ended: float
     write_times: Sequence[float] = ()
-    lost_keys: int = 0
-    """The number of acknowledged keys that were lost with the operator's consent."""
+    absent_writes: Sequence[AbsentWrite] = ()
+    """The writes that the witness has stopped expecting after this run."""
     lost_accounts: Sequence[str] = ()
-    """The users, roles and leases whose changes were lost in the same way."""
+    """The users, roles and leases whose changes were lost with the operator's consent."""
 
 
-def judge_account(output: str, runs: Sequence[Seen], served_at: float) -> list[str]:
+def read_stated_loss(output: str) -> StatedLoss | None:
+    """Return the `loss` in the summary of the run that has printed this; None if it states none."""
+    folder = _find_folder(output)
+    return _read_summary(folder).get("loss") if folder else None
+
+
+def judge_account(output: str, runs: Sequence[Seen], served_at: float, *, knows_all_writes: bool = False) -> list[str]:
     """Return what is untrue in the account of the last of `runs`. The cluster served at `served_at`, before them all."""
-    folders = re.findall(r'(?<![^\s"])(/[^\s"]+)/report\.html', output)
-    if not folders or not Path(folders[-1], "summary.json").exists():  # A killed run gives no account.
+    folder = _find_folder(output)
+    if folder is None:
         return []
-    folder = Path(folders[-1])
-    summary = json.loads((folder / "summary.json").read_bytes())
+    summary = _read_summary(folder)
     if "loss" not in summary or not summary["changes_made"]:  # It is that of an earlier release, or of a refusal.
         return []
-    started = _to_monotonic(summary["recovery_started"])
+    started = to_monotonic(summary["recovery_started"])
     own_runs = [run for run in runs if run.ended >= started]
     for run in runs:
         served_at = max([served_at, *(moment for moment in run.write_times if moment < started)])
     return [
-        *_judge_loss(summary, own_runs),
+        *_judge_loss(summary, own_runs, knows_all_writes=knows_all_writes),
         *_judge_outage(summary, own_runs, min(served_at, started)),
         *_judge_tasks(summary, folder),
     ]
 
 
-def _to_monotonic(moment: str) -> float:
-    return datetime.fromisoformat(moment.replace("Z", "+00:00")).timestamp() - time.time() + time.monotonic()
+def _find_folder(output: str) -> Path | None:
+    folders = re.findall(r'(?<![^\s"])(/[^\s"]+)/report\.html', output)
+    if not folders or not Path(folders[-1], "summary.json").exists():  # A killed run gives no account.
+        return None
+    return Path(folders[-1])
 
 
-def _judge_loss(summary: Summary, runs: Sequence[Seen]) -> Iterator[str]:
-    keys = sum(run.lost_keys for run in runs)
+def _read_summary(folder: Path) -> Summary:
+    summary: Summary = json.loads((folder / "summary.json").read_bytes())
+    return summary
+
+
+def _judge_loss(summary: Summary, runs: Sequence[Seen], *, knows_all_writes: bool) -> list[str]:
+    absent = [write for run in runs for write in run.absent_writes]
     accounts = sorted({name for run in runs for name in run.lost_accounts})
-    if not keys and not accounts:
-        return
-    loss = summary["loss"]
-    print(f"witness: {keys} keys are lost, and the account states {loss}.")
-    if loss is None or loss["extent"] == "none":
-        yield f"the account states no loss, but this is lost: {', '.join([f'{keys} keys', *accounts])}"
-        return
-    counts = loss["counts"]
-    if counts is None or counts["is_lower_bound"]:
-        return
-    real_counts = {
-        "missing_keys": keys,
-        "users": sum(name.startswith("user ") for name in accounts),
-        "roles": sum(name.startswith("role ") for name in accounts),
-    }
-    for name, real in real_counts.items():
-        if counts[name] < real:
-            yield f"the account gives {counts[name]} for {name}, but {real} are lost"
+    print(f"witness: {describe_loss(summary['loss'], absent)}")
+    return judge_loss(summary["loss"], absent, accounts, knows_all_writes=knows_all_writes)
 
 
 def _judge_outage(summary: Summary, runs: Sequence[Seen], served_at: float) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """The rules by which a witness judges a run.
 
 1. No acknowledged write, user, role or lease is lost, and no deleted user returns, unless the operator has consented.
+   A write that no host has any more needs no consent, if the run says that writes of its time can be missing.
 2. A cluster that serves does not stop for longer than the run has announced, and its members serve afterwards.
 3. The other application's etcd is not touched.
 4. A backup is not removed if it has keys that exist nowhere else.
@@ -20,9 +21,11 @@ from pathlib import Path
 
 from lab import wait, writer
 from lab.errors import LabError
-from lab.witness.account import Seen, judge_account
+from lab.witness.account import Seen, judge_account, read_stated_loss
+from lab.witness.changes import Change, Changes, read_traces
 from lab.witness.load import Acknowledged, Load
 from lab.witness.looks import Accounts, Look, look_at_members
+from lab.witness.loss import MISSING, AbsentWrite, is_admitted
 from lab.witness.scene import Scene
 from lab.writer import Write
 
@@ -99,6 +102,9 @@ class Witness:
         self._has_consent = False
         self._past: list[Write] = []
         self._own: list[Acknowledged] = []
+        self._changes: Changes | None = None
+        self._traces_on_disk: set[bytes] = set()
+        self._excused: dict[bytes, AbsentWrite] = {}
         self._past_accounts: Accounts = {}
         self._accounts: Accounts = {}
         self._held: set[bytes] = set()
@@ -119,6 +125,7 @@ class Witness:
             for key, stored in look.keys.items()
         ]
         self._own = []
+        self._changes = None
         self._past_accounts = look.accounts
         self._accounts = look.accounts
         self._note_values([look])
@@ -132,6 +139,26 @@ class Witness:
         with self._load.writing(self.scene) as acknowledged:
             pass
         self._own += acknowledged
+
+    @contextmanager
+    def changing_keys(self, list_member_files: Callable[[], Iterable[Path]]) -> Iterator[Changes]:
+        """Create, change and delete keys while the block breaks the cluster. No other client may write from now on.
+
+        Args:
+            list_member_files: returns the WAL segments and databases that are left when the block ends. No run may
+                lose a write that they have without consent.
+        """
+        if self._changes is None:
+            self._changes = Changes(self.scene)
+            self._wait_for(self.scene.list_members(), at_least=1)  # Every member then has the prepared keys.
+        with self._changes.writing():
+            yield self._changes
+        self._traces_on_disk = read_traces(list_member_files())
+
+    @property
+    def lost_writes(self) -> list[AbsentWrite]:
+        """The acknowledged writes whose loss the witness has accepted."""
+        return [write for write in self._excused.values() if write.acknowledged_at is not None]
 
     def look_again(self) -> list[str]:
         """Return what has become of the past and of the other etcd after runs that the witness has not watched."""
@@ -162,13 +189,15 @@ class Witness:
 
         faults = list(_judge_service(run, pause, must_serve, after))
         stopped_at = max(began, pause.start) if before else began
-        expected_keys = len(self._own) + len(acknowledged)
+        excused_before = set(self._excused)
         expected_accounts = self._accounts
         faults += self._judge_data(run, stopped_at, acknowledged, before, after)
-        # What the witness no longer expects was lost with consent.
+        # The accounts that the witness no longer expects were lost with consent.
         lost_accounts = sorted({name for name, _ in expected_accounts.items() ^ self._accounts.items()})
-        self._runs.append(Seen(began, ended, write_times, expected_keys - len(self._own), lost_accounts))
-        faults += judge_account(run.output, self._runs, self._first_served_at)
+        absent = [write for key, write in self._excused.items() if key not in excused_before]
+        self._runs.append(Seen(began, ended, write_times, absent, lost_accounts))
+        knows_all_writes = self._changes is not None
+        faults += judge_account(run.output, self._runs, self._first_served_at, knows_all_writes=knows_all_writes)
         faults += _judge_other_etcd(other_etcd, self.scene.describe_other_etcd())
         faults += self._judge_backups(backups)
         print(f"witness: {len(acknowledged)} writes were acknowledged, with a longest pause of {pause.seconds:.1f} s.")
@@ -205,6 +234,8 @@ class Witness:
         self._has_consent |= run.has_consent
         if self._has_consent and after:
             self._forgive(next(iter(after.values())), stopped_at)
+        if after:
+            self._excuse_changes(next(iter(after.values())), run)
         if run.exit == 0:
             self._has_consent = False
         if after:
@@ -225,9 +256,50 @@ class Witness:
 
     def _forgive(self, look: Look, stopped_at: float) -> None:
         """Forget the lost writes that were acknowledged before the cluster stopped. Its later writes must stay."""
-        self._own = [entry for entry in self._own if entry.time > stopped_at or entry.write.key.encode() in look.keys]
+        expected = []
+        for entry in self._own:
+            key = entry.write.key.encode()
+            if entry.time > stopped_at or key in look.keys:
+                expected.append(entry)
+            else:
+                self._excused[key] = AbsentWrite(entry.write.key, MISSING, entry.time)
+        self._own = expected
         if look.accounts == self._past_accounts:
             self._accounts = look.accounts
+
+    def _excuse_changes(self, look: Look, run: Run) -> None:
+        """Stop expecting those writes of `changing_keys` that have failed, or that the run was allowed to lose."""
+        if self._changes is None:
+            return
+        stated = read_stated_loss(run.output)
+
+        def may_be_absent(change: Change) -> bool:
+            if change.acknowledged_at is None or self._has_consent:
+                return True
+            return change.trace not in self._traces_on_disk and is_admitted(stated, change.acknowledged_at)
+
+        for change in self._changes.tried:
+            if change.is_absent(look.keys) and may_be_absent(change):
+                self._excused[change.key] = change.as_absent()
+
+    def _find_lost_changes(self, look: Look) -> Iterator[str]:
+        if self._changes is None:
+            return
+        for key, value in self._changes.untouched:
+            if key not in look.keys or look.keys[key].value != value:
+                yield f"{key.decode()}: it was written before the cluster was broken, but is missing or different"
+        for change in self._changes.tried:
+            if change.is_kept(look.keys):
+                continue
+            name = change.key.decode()
+            if not change.is_absent(look.keys):
+                yield f"{name}: it has neither its old nor its new value"
+            elif change.acknowledged_at is None or change.key in self._excused:
+                continue
+            elif change.trace in self._traces_on_disk:
+                yield f"{name}: an acknowledged write is lost, although a member had it on disk"
+            else:
+                yield f"{name}: an acknowledged write is lost, and the run has not said that it can be"
 
     def _find_losses(self, look: Look) -> list[str]:
         losses = []
@@ -236,6 +308,7 @@ class Witness:
             found = look.accounts.get(name, "absent")
             if found != expected:
                 losses.append(f"{name}: it was {expected}, and is now {found}")
+        losses += self._find_lost_changes(look)
         return losses + writer.missing([*self._past, *(entry.write for entry in self._own)], look.keys)
 
     def _judge_backups(self, before: dict[Path, set[bytes]]) -> Iterator[str]:

@@ -59,6 +59,14 @@ class OnHosts:
         directories = [record.backups, *(record.upper(host) / "backup" for host in self._lab.hosts)]
         return [path for directory in directories for path in find_databases(directory)]
 
+    def list_member_files(self) -> list[Path]:
+        """Return the WAL segments and databases of the members whose hosts have power."""
+        paths: list[Path] = []
+        for host in filter(self._lab.is_on, self._lab.hosts):
+            member = self._lab.path_on(host, f"{self._lab.record.spec.data_dir_of(host)}/member")
+            paths += [*member.glob("wal/*.wal"), *member.glob("snap/db")]
+        return paths
+
     def _describe_other_member(self, host: Host) -> dict[str, str]:
         def ask(command: str) -> str:
             return " ".join(self._lab.run(host, command, check=False).stdout.split())

@@ -25,6 +25,7 @@ class Sent:
     key: str
     value: str
     began: float
+    ended: float
     revision: int | None
     """The revision (for v2, the index), or None if the write was not acknowledged."""
 
@@ -81,7 +82,7 @@ class Load:
             key, value = f"{kind}{number}/{count:06d}", f"value {chance.randrange(10**9)}"
             began = time.monotonic()
             revision = _put(client, key, value, leases if kind == LEASED else None)
-            self._sent[number].append(Sent(key, value, began, revision))
+            self._sent[number].append(Sent(key, value, began, time.monotonic(), revision))
         for client in clients:
             client.close()
 

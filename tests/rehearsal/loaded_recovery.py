@@ -7,9 +7,10 @@ import time
 from pathlib import Path
 
 from lab import Lab, writer
-from tests.rehearsal.client_load import LEASED, V2, Load
+from lab.witness.loss import MISSING, AbsentWrite, describe_loss, is_admitted, judge_loss
+from tests.rehearsal.client_load import LEASED, V2, Load, Sent
 from tests.rehearsal.power_loss import Pattern, lose, oracle, without_leader
-from tests.rehearsal.runbook_runs import SEED, assert_outcome, declared_lost, left_behind, run
+from tests.rehearsal.runbook_runs import SEED, Done, assert_outcome, declared_lost, left_behind, run
 from tests.rehearsal.v2_clients import served
 
 
@@ -22,8 +23,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
         oracles = {host.name: oracle(lab, host, tmp_path) for host in remaining}
         lost = pattern.lost if pattern.how == "dead" else ()
         done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
-        says = ["Any write that reached only the lost members is lost. How many there were is unknown."]
-        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
         load.wait_for(30)
     survivor = str(done.summary["survivor"])
     expected = oracles[survivor]
@@ -55,6 +55,11 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
         assert stored is not None, f"{one} is lost"
         assert (stored.value.decode(), stored.mod_revision, stored.version) == (one.value, one.revision, 1), one
 
+    kept_keys = {key.decode() for key in found}
+    if lab.record.spec.v2:
+        kept_keys |= served(lab, lab.host(survivor)).keys()
+    _assert_true_loss(done, load.sent, kept_keys)
+
     # Every key must match the prediction at its revision, so no entry was applied twice or unexpectedly.
     client = lab.client(survivor)
     at_revision = client.read_all(revision=expected.prediction.revision)
@@ -65,3 +70,20 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
     assert writer.differences(lab, wanted) == []
     if not lost:
         assert left_behind(lab) == []
+
+
+def _assert_true_loss(done: Done, sent: list[Sent], kept_keys: set[str]) -> None:
+    """Assert that the run has admitted each lost write, and that the witness's rules accept what it states."""
+    absent = []
+    for write in sent:
+        if write.key in kept_keys:
+            continue
+        # A leased key may have expired, so its absence shows no more than that of a write that has failed.
+        is_lost = write.revision is not None and not write.key.startswith(LEASED)
+        counted_as = None if write.key.startswith(V2) else MISSING
+        absent.append(AbsentWrite(write.key, counted_as, write.ended if is_lost else None))
+    stated = done.summary["loss"]
+    print(describe_loss(stated, absent))
+    assert judge_loss(stated, absent, knows_all_writes=True) == [], done.output
+    for write in absent:
+        assert write.acknowledged_at is None or is_admitted(stated, write.acknowledged_at), done.output

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import math
 import threading
@@ -11,11 +12,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab import LabError
+from lab import LabError, wait
 from lab.client import KeyValue
-from lab.witness import Run, Witness, WitnessError, judge, load
+from lab.witness import Run, Witness, WitnessError, changes, judge, load
 from lab.witness.account import Seen, judge_account
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
+from tests.unit.lab.stated_losses import UNKNOWN, counted, in_period
 
 OLD_KEY = b"/shop/old"
 OLD_VALUE = b"value 1 0123456789abcdef"
@@ -57,10 +59,16 @@ class FakeCluster:
             self.keys[key] = KeyValue(value, self.revision, self.revision, 1)
             return self.revision
 
+    def put_all(self, pairs):
+        for key, value in pairs:
+            self.put(key, value)
+
     def read_all(self, prefix):
         return {key: value for key, value in self.keys.items() if key.startswith(prefix)}
 
     def call(self, path, **fields):
+        if path == "/kv/deleterange":
+            return self.keys.pop(base64.b64decode(fields["key"]))
         answers = {
             "/auth/user/list": {"users": self.users},
             "/auth/user/get": {},
@@ -198,20 +206,15 @@ def give_account(folder, detail="", **fields):
     return f"report    {folder}/report.html"
 
 
-def counted(keys, users, is_lower_bound=False):
-    counts = {"missing_keys": keys, "users": users, "roles": 0, "is_lower_bound": is_lower_bound}
-    return {"extent": "some", "counts": counts}
-
-
 @pytest.mark.parametrize(
     ("loss", "fault"),
     [
         (None, "states no loss"),
         ({"extent": "none"}, "states no loss"),
-        (counted(1, 1), "gives 1 for missing_keys, but 2 are lost"),
-        (counted(2, 0), "gives 0 for users"),
-        (counted(2, 1), ""),
-        (counted(1, 0, is_lower_bound=True), ""),
+        (counted(missing_keys=1, users=1), "gives 1 for missing_keys, but 2 are lost"),
+        (counted(missing_keys=2), "gives 0 for users"),
+        (counted(missing_keys=2, users=1), ""),
+        (counted(missing_keys=1, is_lower_bound=True), ""),
         ({"extent": "unknown", "counts": None}, ""),
     ],
 )
@@ -231,6 +234,89 @@ def test_the_stated_loss_covers_that_of_a_killed_run(cluster, tmp_path, loss, fa
             watch(witness, lambda: None, output=output)
     else:
         watch(witness, lambda: None, output=output)
+
+
+@pytest.fixture
+def broken(cluster, tmp_path, monkeypatch):
+    """Return a function that loses a creation, a change and a deletion, and returns the witness and those writes."""
+    monkeypatch.setattr(changes, "_INTERVAL", 0.001)
+    wal = tmp_path / "0.wal"
+
+    def lose_changes(write_wal=lambda lost: b""):
+        witness = Witness(cluster)
+        with witness.changing_keys(lambda: [wal]) as written:
+            wait.until(lambda: len(written.tried) >= 6, "each kind of write", 10, every=0.001)
+            lost = {change.as_absent().counted_as: change for change in written.tried}
+            wal.write_bytes(write_wal(lost))
+        for change in lost.values():
+            cluster.keys.pop(change.key, None)
+            if change.before is not None:
+                cluster.put(change.key, change.before)
+        return witness, written
+
+    return lose_changes
+
+
+@pytest.mark.parametrize(
+    ("loss", "fault"),
+    [
+        (UNKNOWN, ""),
+        ((60,), ""),
+        ((60, 30), "has not said that it can be"),
+        ((-30,), "has not said that it can be"),
+        ({"extent": "none"}, "has not said that it can be"),
+    ],
+)
+def test_a_loss_without_consent_must_be_admitted(broken, tmp_path, loss, fault):
+    witness, _ = broken()
+    output = give_account(tmp_path, loss=in_period(*loss) if isinstance(loss, tuple) else loss)
+    if fault:
+        with pytest.raises(WitnessError, match=f"in 3 places.*{fault}"):
+            watch(witness, lambda: None, output=output)
+    else:
+        watch(witness, lambda: None, output=output)
+        assert len(witness.lost_writes) == 3
+
+
+@pytest.mark.parametrize("kind", ["missing_keys", "changed_keys", "deleted_keys"])
+def test_a_write_in_a_wal_may_be_lost_only_with_consent(broken, tmp_path, kind):
+    def write_wal(lost):
+        change = lost[kind]
+        return change.after or bytes([0x2A, len(change.key) + 2, 0x0A, len(change.key)]) + change.key
+
+    witness, _ = broken(write_wal)
+    output = give_account(tmp_path, loss=UNKNOWN)
+    with pytest.raises(WitnessError, match=r"in 1 places.*although a member had it on disk"):
+        watch(witness, lambda: None, output=output)
+    watch(witness, lambda: None, "--accept-loss", output=output)
+
+
+def test_a_consent_does_not_excuse_a_wrong_period(broken, tmp_path):
+    witness, _ = broken()
+    with pytest.raises(WitnessError, match="3 lost writes are outside the stated period"):
+        watch(witness, lambda: None, "--accept-loss", output=give_account(tmp_path, loss=in_period(-30)))
+
+
+def test_unknown_covers_no_other_write(broken, cluster, tmp_path):
+    witness, written = broken()
+    output = give_account(tmp_path, loss=UNKNOWN)
+    watch(witness, lambda: None, output=output)
+    changed = next(change for change in written.tried if change.before and change.after)
+    for key in (OLD_KEY, b"/witness/000000", written.untouched[0][0], changed.key):
+        stored = cluster.keys.pop(key)
+        with pytest.raises(WitnessError, match=key.decode()):
+            watch(witness, lambda: None, output=output)
+        cluster.keys[key] = stored
+
+
+def test_a_later_run_must_count_what_an_earlier_one_has_lost(broken, tmp_path):
+    witness, _ = broken()
+    watch(witness, lambda: None, output=give_account(tmp_path, loss=UNKNOWN))
+    true_counts = {"missing_keys": 1, "changed_keys": 1, "deleted_keys": 1}
+    watch(witness, lambda: None, output=give_account(tmp_path, loss=counted(**true_counts)))
+    for wrong, fault in (({"deleted_keys": 0}, "but 1 are lost"), ({"changed_keys": 2}, "but at most 1 are lost")):
+        with pytest.raises(WitnessError, match=fault):
+            watch(witness, lambda: None, output=give_account(tmp_path, loss=counted(**true_counts | wrong)))
 
 
 @pytest.mark.parametrize(
