@@ -32,6 +32,7 @@ from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.loss import Loss
+from requorum.run.outvoted import describe_outvoted, is_outvoted
 from requorum.run.verdict import Verdict
 
 Probe = Callable[[Sequence[str]], Mapping[str, Sequence[str]]]
@@ -63,7 +64,19 @@ class Judge:
             return diagnosis
         # "None" needs evidence from every member, whatever the work is.
         loss = replace(diagnosis.possible_loss, uninspected=tuple(self._find_missing(self._members)))
+        if loss.why_none and loss.uninspected and self._is_outvoted(diagnosis, loss.uninspected):
+            loss = replace(loss, why_complete=describe_outvoted(loss.uninspected))
         return replace(diagnosis, possible_loss=loss)
+
+    def _is_outvoted(self, diagnosis: Diagnosis, unread: Sequence[str]) -> bool:
+        """Return whether a majority keeps its data, and has every write of these servers.
+
+        No member can have voted without its data, because k3s never starts an emptied server under its old ID.
+        """
+        if diagnosis.verdict not in (Verdict.DEGRADED, Verdict.UNFINISHED, Verdict.RESTARTABLE):
+            return False
+        by_name = {self._find_host(member) or member_name(member): member for member in self._members}
+        return is_outvoted({name: by_name.get(name) for name in unread}, self._members)
 
     @cached_property
     def _staying(self) -> list[Server]:

@@ -156,8 +156,11 @@ class Evidence:
             page = write_all(self._run.folder, report)
         except (OSError, RenderError) as error:
             return _unwritten_report(self._run.folder, error)
-        if loss := account_of(report).answers.get("data_loss"):
+        account = account_of(report)
+        if loss := account.answers.get("data_loss"):
             self.stated_loss = loss.headline
+            if account.loss and account.loss.learnt:
+                self.stated_loss += f". {account.loss.learnt.removesuffix('.')}"
         try:
             write_page_if_installed(self._run.folder)
         except AllureError as error:

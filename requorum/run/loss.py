@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from requorum.audit.journal.records import AssessedLoss, LossExtent
+from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent
 from requorum.common.wording import lines
 
 
@@ -57,11 +57,34 @@ class Loss:
     """How many keys `known` concerns. That may change while clients write."""
     is_salvaged: bool = False
     """The kept data is put together from the files of all members, including the damaged ones."""
+    why_complete: str = ""
+    """Why the data that was not read has no acknowledged write that the kept data lacks, in a sentence.
+
+    It overrules `known`, `unread`, `notes` and `uninspected`, which then only give the lines that a plan records.
+    """
+    forced: ForcedLog | None = None
+    """Set if a voter that returns after the forced start can settle what it had."""
+    has_lost_writes: bool = False
+    """A comparison has shown that discarded data has writes of its own."""
+    lost_keys: int = 0
+    """How many keys those writes concern, if that is known. It may change while clients write."""
+
+    def _as_complete(self) -> Loss | None:
+        """Return this loss without its doubt about unread data; None unless `why_complete` removes that doubt."""
+        if not self.why_complete or self.earlier or self._loses_replaced_writes():
+            return None
+        return replace(
+            self, known="", unread=None, notes="", uninspected=(), why_none=self.why_complete, why_complete=""
+        )
 
     def assess(self, members: Sequence[str]) -> AssessedLoss | None:
         """Return the value for the journal; None if there is nothing to state."""
         if not self:
             return None
+        complete = self._as_complete()
+        if complete and (assessed := complete.assess(members)):
+            read = tuple(name for name in members if name not in self.uninspected)
+            return replace(assessed, read=read, unread=self.uninspected, is_from_all_files=self.unread is not None)
         uncounted = replace(self, given_up=(), counts=(), has_replaced_writes=self._loses_replaced_writes())
         has_unread_writes = (
             self.unread is Unread.UNKNOWN or self.is_past_unknown or bool(self.earlier or self.uninspected)
@@ -73,11 +96,26 @@ class Loss:
             read=tuple(name for name in members if name not in self.uninspected),
             unread=self.uninspected,
             has_unread_writes=has_unread_writes,
-            is_restated=replace(self, uninspected=()) == SINCE_FORCED,
+            is_restated=self._is_restated(),
             is_from_all_files=self.is_salvaged or self.unread is Unread.ALL_READ,
+            forced=self._assess_forced(),
+            expected_keys=self.lost_keys,
         )
 
+    def _is_restated(self) -> bool:
+        """Return whether it only says that some data is unread. A resumed run no longer sees whose members those were."""
+        rest = replace(self, uninspected=())
+        return rest == SINCE_FORCED or (rest == NO_LOSS and bool(self.uninspected))
+
+    def _assess_forced(self) -> ForcedLog | None:
+        if self.forced is None:
+            return None
+        all_read = replace(self, unread=Unread.ALL_READ, uninspected=())
+        return replace(self.forced, is_only_doubt=all_read._find_extent() == "none")
+
     def _find_extent(self) -> LossExtent:
+        if self.extent != "since-snapshot" and (self.given_up or self.has_lost_writes or self.lost_keys):
+            return "some"
         if not self.why_none and self.extent != "none":
             return self.extent
         # The kept data loses nothing. "None" also needs evidence about all other data.
@@ -92,7 +130,7 @@ class Loss:
     @property
     def stable_lines(self) -> list[str]:
         """The text without its volatile parts, as a plan records it."""
-        text = str(self)
+        text = str(replace(self, why_complete=""))
         for part in (*self.volatile, *self.counts, *self.given_up):
             text = text.replace(f"\n{part}", "").replace(part, "")
         return text.splitlines()
@@ -101,7 +139,7 @@ class Loss:
         return bool(str(self))
 
     def __str__(self) -> str:
-        return self._describe(with_answer=True)
+        return (self._as_complete() or self)._describe(with_answer=True)
 
     def _describe(self, *, with_answer: bool) -> str:
         """Return the text. A report has its own headline, and does without the answer "None" or "Unknown"."""

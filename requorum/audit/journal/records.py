@@ -91,6 +91,22 @@ class HostSurveyed:
 
 
 @dataclass(frozen=True)
+class ForcedLog:
+    """Where the survivor's WAL ends before a forced start. A voter that returns later is compared with this."""
+
+    cluster_id: int
+    term: int
+    index: int
+    revision: int
+    """That of the survivor's database, which has only committed writes."""
+    voters: tuple[int, ...]
+    read: tuple[int, ...]
+    """The voters whose whole WAL the survivor is known to have."""
+    is_only_doubt: bool = False
+    """Nothing is lost unless the other voters have it."""
+
+
+@dataclass(frozen=True)
 class AssessedLoss:
     """What one diagnosis has established about the loss. `KeysDiscarded` adds the counts once the run has acted."""
 
@@ -108,6 +124,9 @@ class AssessedLoss:
     """It only stands in for the loss of an earlier run, which knew more."""
     is_from_all_files: bool = False
     """It follows from the files of all members, including the damaged ones."""
+    forced: ForcedLog | None = None
+    expected_keys: int = 0
+    """How many keys are known to be lost before any list is written."""
 
 
 @dataclass(frozen=True)
@@ -620,9 +639,15 @@ class KeysDiscarded:
     users: tuple[str, ...] = ()
     """The users that were added, changed or deleted only in the discarded data."""
     roles: tuple[str, ...] = ()
+    is_altered: bool = False
+    """The listed keys are the fault for which the member was replaced. No client has written them that way."""
+    voters: tuple[int, ...] = ()
+    """The voters of a `ForcedLog` whose whole WAL this list accounts for."""
 
     @property
     def lost_keys(self) -> int:
+        if self.is_altered:
+            return 0
         return self.only_count + self.changed_count + self.deleted_count
 
     @property

@@ -15,7 +15,12 @@ def merge_alike(records: Iterable[KeysDiscarded]) -> list[KeysDiscarded]:
     for record in records:
         content = (record.names_sha256, record.revision, record.key_count, record.doubt, record.users, record.roles)
         first = merged.get(content, record)
-        merged[content] = replace(first, hosts=tuple(dict.fromkeys(first.hosts + record.hosts)))
+        merged[content] = replace(
+            first,
+            hosts=tuple(dict.fromkeys(first.hosts + record.hosts)),
+            voters=tuple(dict.fromkeys(first.voters + record.voters)),
+            is_altered=first.is_altered and record.is_altered,
+        )
     return list(merged.values())
 
 

@@ -1,6 +1,7 @@
 """Add up the data loss of a recovery's runs, and give it a headline of a few words. No I/O.
 
-Invariant: the headline is "None" only if every run that has acted has established that. No later run takes a loss back.
+Invariant: the headline is "None" only if every run that has acted has established that. No later run takes a loss back,
+but one that has compared the returned voters can settle a doubt about them.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
 from requorum.common.text import plural
 from requorum.common.wording import lines
+from requorum.etcd.storage.membership import has_quorum_without
 
 _LABEL = "Data loss"
 _HEADLINES: dict[LossExtent, str] = {
@@ -37,6 +39,8 @@ class StatedLoss:
     total: AssessedLoss
     counted: KeysDiscarded | None = None
     """The longest list of discarded keys. Those of several hosts may overlap, so they are not added."""
+    learnt: str = ""
+    """Why this differs from what the operator has confirmed, in a sentence. `detail` includes it."""
 
     @property
     def is_none(self) -> bool:
@@ -55,7 +59,9 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
 
     label = _choose_label(report, recovery)
     lists = merge_alike(chain.from_iterable(run.discarded for run in recovery.runs))
-    losses = _list_losses(recovery)
+    confirmed = _list_losses(recovery)
+    losses = [_settle(loss, lists) for loss in confirmed]
+    is_settled = losses != confirmed
     # A list reads each member alone. That it is incomplete does not refute what all files together have shown.
     if not _is_known_lossless(losses) or any(record.has_loss for record in lists):
         losses += _assess_lists(lists)
@@ -64,18 +70,54 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
         return StatedLoss(label, "Not assessed", detail, AssessedLoss("unknown"))
     total = _add_up(losses)
     counted = [record for record in lists if record.has_loss]
+    learnt = _describe_learnt(confirmed, lists, is_settled=is_settled)
     if not counted:
-        return StatedLoss(label, _HEADLINES[total.extent], lines(*total.reasons, *total.forecasts), total)
+        headline = _HEADLINES[total.extent]
+        if total.extent == "some" and total.expected_keys:  # The run has ended before its lists, or has none.
+            total = replace(total, has_unread_writes=True)
+            headline = f"{plural(total.expected_keys, 'key', grouped=True)} or more"
+        return StatedLoss(label, headline, lines(learnt, *total.reasons, *total.forecasts), total, learnt=learnt)
 
     longest = max(counted, key=lambda record: (record.lost_keys, len(record.users) + len(record.roles)))
     lacks_data = any(not survey.record.reached or survey.record.data == "gone" for survey in report.hosts)
-    if lacks_data or len(counted) > 1:
+    if (lacks_data and not is_settled) or len(counted) > 1:
         total = replace(total, has_unread_writes=True)
     counts = {"key": longest.lost_keys, "user": len(longest.users), "role": len(longest.roles)}
     headline = ", ".join(plural(count, noun, grouped=True) for noun, count in counts.items() if count)
     if total.has_unread_writes:
         headline += " or more"
-    return StatedLoss(label, headline, lines(describe_counts("The old data", longest), *total.reasons), total, longest)
+    detail = lines(learnt, describe_counts("The old data", longest), *total.reasons)
+    return StatedLoss(label, headline, detail, total, longest, learnt)
+
+
+def _settle(loss: AssessedLoss, lists: Sequence[KeysDiscarded]) -> AssessedLoss:
+    """Drop the doubt about a forced start's unread voters, once too few are left for a quorum. The lists count the rest."""
+    forced = loss.forced
+    if forced is None or not forced.is_only_doubt or loss.extent == "none":
+        return loss
+    read = set(forced.read)
+    hosts: list[str] = []
+    for record in lists:
+        if set(record.voters) & set(forced.voters):
+            read.update(record.voters)
+            hosts += record.hosts
+    if not hosts or has_quorum_without(set(forced.voters), read):
+        return loss
+    unread = tuple(name for name in loss.unread if name not in hosts)
+    return AssessedLoss("none", read=_unite([loss.read, hosts]), unread=unread)
+
+
+def _describe_learnt(confirmed: Sequence[AssessedLoss], lists: Sequence[KeysDiscarded], *, is_settled: bool) -> str:
+    """Return what the comparisons have shown beyond the confirmed losses; empty if they agree."""
+    if is_settled:
+        returned = _unite(record.hosts for record in lists if record.voters)
+        return (
+            f"The data of {', '.join(returned)} has since been compared, which accounts for every acknowledged write."
+        )
+    losing = _unite(record.hosts for record in lists if record.has_loss)
+    if losing and confirmed and all(loss.extent == "none" for loss in confirmed):
+        return f"No loss was expected, but the backup of {', '.join(losing)} has shown one."
+    return ""
 
 
 def _choose_label(report: Report, recovery: Recovery) -> str:
@@ -96,7 +138,7 @@ def _list_losses(recovery: Recovery) -> list[AssessedLoss]:
         loss = run.assessed_loss
         if loss is None or _is_superseded(run, recovery.runs[index + 1 :]):
             continue
-        if has_new_cluster and loss.is_restated:
+        if loss.is_restated and (has_new_cluster or _is_answered(loss, losses)):
             continue
         losses.append(loss)
         has_new_cluster = has_new_cluster or run.forces or run.verdict == RESTORE
@@ -105,6 +147,13 @@ def _list_losses(recovery: Recovery) -> list[AssessedLoss]:
     if not recovery.is_complete and not is_unchanged:
         losses.insert(0, _UNSEEN_RUN)
     return losses
+
+
+def _is_answered(loss: AssessedLoss, earlier: Sequence[AssessedLoss]) -> bool:
+    """Return whether an earlier run has established that nothing is lost with the same unread members."""
+    return bool(loss.unread) and any(
+        other.extent == "none" and set(loss.unread) <= set(other.unread) for other in earlier
+    )
 
 
 def _is_superseded(run: RunOutline, later: Sequence[RunOutline]) -> bool:
@@ -142,6 +191,7 @@ def _add_up(losses: Sequence[AssessedLoss]) -> AssessedLoss:
         read=tuple(name for name in _unite(loss.read for loss in losses) if name not in unread),
         unread=unread,
         has_unread_writes=any(loss.has_unread_writes for loss in losses),
+        expected_keys=max(loss.expected_keys for loss in losses),
     )
 
 

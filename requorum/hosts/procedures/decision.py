@@ -17,7 +17,7 @@ from requorum.common.wording import lines
 from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.manual_edits import check_runbook_knows_runtime
 from requorum.hosts.diagnosis.unknown_facts import check_known_for_renewal, describe_unknown_facts
-from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
+from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence, with_outvoted_hosts
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -46,7 +46,7 @@ def give_verdict(run: Run) -> HostDiagnosis:
         found = procedure.knowing(found).diagnose(found)
     restored_revision = found.snapshot.revision if found.snapshot else 0
     loss = with_missing_evidence(found.possible_loss, run.survey, found.unknown_members, restored_revision)
-    found = replace(found, possible_loss=loss)
+    found = replace(found, possible_loss=with_outvoted_hosts(loss, run.inventory, run.survey, found.members))
     return add_client_hosts(run.inventory, run.with_diagnosis(found).survey, run.client_hosts, found)
 
 

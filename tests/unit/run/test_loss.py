@@ -42,3 +42,25 @@ def test_the_typed_parts_leave_the_lines_of_an_approved_plan_as_they_were():
     assert loss.stable_lines == ["Unknown. Emptied."]
     assessed = loss.assess(("a", "b"))
     assert (assessed.reasons, assessed.forecasts, assessed.read) == (("Emptied.",), ("- 3 keys",), ("a",))
+
+
+@pytest.mark.parametrize("loss", [replace(NO_LOSS, uninspected=("b",)), Loss("Kept.", Unread.UNKNOWN, extent="none")])
+def test_an_established_none_leaves_the_lines_of_an_approved_plan_as_they_were(loss):
+    complete = replace(loss, why_complete="Why.")
+    assert (str(complete), complete.stable_lines) == ("None. Why.", loss.stable_lines)
+    assessed = complete.assess(("a", "b"))
+    assert (assessed.extent, assessed.unread, assessed.has_unread_writes) == ("none", loss.uninspected, False)
+
+
+@pytest.mark.parametrize(
+    ("part", "extent"),
+    [
+        ({"earlier": ("Gone.",)}, "unknown"),
+        ({"has_replaced_writes": True}, "unknown"),
+        ({"other_histories": "Other."}, "unknown"),
+        ({"given_up": ("- 3 writes",)}, "some"),
+        ({"has_lost_writes": True}, "some"),
+    ],
+)
+def test_knowing_the_unread_data_hides_no_other_loss(part, extent):
+    assert replace(NO_LOSS, uninspected=("b",), why_complete="Why.", **part).assess(()).extent == extent

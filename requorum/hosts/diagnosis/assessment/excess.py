@@ -136,6 +136,19 @@ def is_chosen(excess: Sequence[Excess], inventory: Inventory) -> bool:
     return inventory.consent.allows(LossKind.ORIGINAL_DATA, naming=[member.host for member in excess])
 
 
+def describe_excess(excess: Sequence[Excess]) -> tuple[str, ...]:
+    """Return what is lost with these members. Those that have the same writes share one text."""
+    alike: dict[tuple[str, ...], list[Excess]] = {}
+    for member in excess:
+        without_name = tuple(member.loss.split(member.host))
+        alike.setdefault(without_name, []).append(member)
+    texts = []
+    for first, *others in alike.values():
+        names = ", ".join(member.host for member in others)
+        texts.append(f"{first.loss} The same applies to {names}." if others else first.loss)
+    return tuple(texts)
+
+
 def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
     """Return the choice between a salvage and the loss of these writes."""
     newest = excess[0]
@@ -145,7 +158,7 @@ def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
     summary = lines(
         f"It cannot start, but it has writes that {kept} lacks. {_describe_damage(newest.facts)}",
         newest.opposite_loss and f"Clients have written to {kept} since, so only one of the two histories can be kept.",
-        *(member.loss for member in excess),
+        *describe_excess(excess),
         newest.opposite_loss,
     )
     keep = f"To keep the data of {newest.host}, {rerun_with(salvage)}. Requorum salvages it, and starts a new cluster."

@@ -11,6 +11,7 @@ from requorum.hosts.diagnosis.unreachable import expected_host
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
 from requorum.inventory import Inventory
+from requorum.run.outvoted import has_voted_blank
 
 
 def revision_of(facts: HostFacts) -> int:
@@ -43,14 +44,11 @@ def is_founder(data: DataDir) -> bool:
 
 
 def find_blank_voters(hosts: Sequence[HostFacts]) -> list[HostFacts]:
-    """Return the members that have lost their data and then voted, if the membership has not changed since.
-
-    Such a member has forgotten what it had acknowledged, so the leader that it elected may lack committed writes.
-    """
+    """Return the members that have lost their data and then voted. See `has_voted_blank`."""
     voters = []
     for facts in hosts:
         log = facts.on_disk.log if facts.on_disk else None
-        if log and log.blank_vote_term and all(change.term < log.blank_vote_term for change in log.conf_changes):
+        if log and has_voted_blank(log):
             voters.append(facts)
     return voters
 

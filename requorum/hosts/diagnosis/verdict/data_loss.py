@@ -9,7 +9,9 @@ from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import as_sentence, lines, rerun_with
+from requorum.etcd.api.member_names import member_name
 from requorum.etcd.api.responses import MemberList
+from requorum.hosts.diagnosis import lineage
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_unused_copies
@@ -24,6 +26,7 @@ from requorum.hosts.facts.marker import FORCED_PATH, Marker, id_of, is_learner, 
 from requorum.hosts.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
 from requorum.run.loss import NO_LOSS, SINCE_FORCED, Loss
+from requorum.run.outvoted import describe_outvoted, is_outvoted
 from requorum.run.unknown import UnreachableHost
 
 
@@ -146,8 +149,11 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     retired = list_leftovers(survey, restored_revision)
     leftovers = [describe_unused_copies(facts) for facts in retired]
     if retired and loss.extent in ("none", "unknown"):
-        is_counted = not loss.why_none and any(list_newer_copies(facts, survey) for facts in retired)
-        loss = replace(loss, extent="some" if is_counted else "unknown")
+        newer = [copy.extra for facts in retired for copy in list_newer_copies(facts, survey) if copy.extra]
+        if loss.why_none:
+            newer = []  # A quorum has every acknowledged write, and the copy's last ones may have failed.
+        lost_keys = max((len(extra.keys) + extra.more_keys for extra in newer), default=0)
+        loss = replace(loss, extent="some" if newer else "unknown", lost_keys=lost_keys, why_complete="")
     if not loss.why_none:
         return replace(loss, notes=lines(loss.notes, *leftovers)) if leftovers else loss
     reached = reached_hosts(survey)
@@ -168,6 +174,27 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
     if unused_copies:
         return replace(loss, known=lines(*unused_copies), why_none="")
     return loss
+
+
+def with_outvoted_hosts(loss: Loss, inventory: Inventory, survey: Survey, kept: Collection[str]) -> Loss:
+    """Return the result of `with_missing_evidence` as "None" if the `kept` hosts have every write of the unread ones."""
+    majority = [facts for facts in reached_hosts(survey) if facts.name in kept]
+    if not (loss.why_none and loss.uninspected and majority) or loss.is_salvaged:
+        return loss
+    announced: set[int] = set()
+    for facts in majority:
+        if facts.on_disk is None:
+            continue  # The survey has skipped its disk, because the WAL is too long to begin with a vote.
+        if facts.on_disk.log is None:
+            return loss  # It may have voted without its data.
+        announced |= facts.on_disk.announced
+    for facts in majority:
+        listed = facts.api.members if facts.api.is_healthy else facts.data
+        members = listed.members if listed else ()
+        by_name = {lineage.host_of(member, inventory, survey) or member_name(member): member for member in members}
+        if not is_outvoted({name: by_name.get(name) for name in loss.uninspected}, members, announced):
+            return loss
+    return replace(loss, why_complete=describe_outvoted(loss.uninspected))
 
 
 def _is_inspected(facts: HostFacts | UnreachableHost) -> bool:

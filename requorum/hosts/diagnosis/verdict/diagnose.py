@@ -25,6 +25,7 @@ from dataclasses import replace
 
 from requorum.common.wording import Routine
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.hosts.diagnosis.assessment.excess import describe_excess
 from requorum.hosts.diagnosis.assessment.histories import History
 from requorum.hosts.diagnosis.assessment.hosts import Standing, assess_discarded, note_interference
 from requorum.hosts.diagnosis.assessment.means import NO_MEANS, Means
@@ -145,7 +146,7 @@ def _judge(hosts: Hosts) -> HostDiagnosis:
         diagnosis, proof=(*diagnosis.proof, *map(Routine, diagnosis.replaced), *moves.describe_moves(hosts))
     )
     if diagnosis.possible_loss:  # A refusal without a plan states no loss.
-        given_up = tuple(excess.loss for excess in hosts.excess)
+        given_up = describe_excess(hosts.excess)
         diagnosis = replace(diagnosis, possible_loss=replace(diagnosis.possible_loss, given_up=given_up))
     obstacles = moves.obstacles(hosts, diagnosis.survivor, (diagnosis.survivor, *diagnosis.joiners))
     return _add_earlier_recoveries(diagnosis.refused(obstacles), hosts)
@@ -214,6 +215,7 @@ def _add_other_histories(diagnosis: HostDiagnosis, surveyed: Surveyed, selection
             loss,
             other_histories=selection.describe_loss(inventory),
             has_other_histories_writes=selection.keeps_every_write(inventory),
+            has_lost_writes=any(lacks.count and not lacks.doubt for _, lacks in selection.others),
         )
     return replace(
         diagnosis,

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from requorum.audit.journal.records import ForcedLog
 from requorum.common.text import plural
 from requorum.common.wording import Routine, lines
 from requorum.etcd.api.member_names import member_name
+from requorum.etcd.storage.membership import has_quorum_without, voter_ids_of
 from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
@@ -210,7 +213,33 @@ def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:
             f"If member {member.hex_id} has started after all, writes that only it has are lost, "
             f"as {acceptance(hosts.inventory)} allows."
         )
-    return replace(loss, unread=_unread_writes(outage, survivor), notes=lines(*notes))
+    loss = replace(loss, unread=_unread_writes(outage, survivor), notes=lines(*notes))
+    forced = _find_forced_log(outage, survivor)
+    if forced is None or loss.unread is not Unread.UNKNOWN:
+        return loss
+    # Members that an earlier recovery has removed may have continued on their own.
+    if loss.extent == "none" and not hosts.removed_by and not has_quorum_without(set(forced.voters), forced.read):
+        why = f"Every quorum includes a member that was read, and {survivor.name} has all of their writes."
+        loss = replace(loss, why_complete=why)
+    return replace(loss, forced=forced)
+
+
+def _find_forced_log(outage: Outage, survivor: Candidate) -> ForcedLog | None:
+    """Return what the forced start keeps; None if a quorum of WALs would not show every acknowledged write."""
+    hosts = outage.hosts
+    if any(map(has_unverified_copy, hosts.current)) or hosts.rejoined or find_blank_voters(hosts.current):
+        return None  # A voter may have forgotten what it had acknowledged.
+    if outage.half_forced or survivor.last_kept != survivor.last[1]:
+        return None  # The end of a WAL is cut off.
+    voters = {voter.member.id for voter in outage.voters}
+    for facts in hosts.current:
+        if facts.data is None or facts.name not in (survivor.name, outage.newest.name):
+            continue
+        if facts.data.has_outdated_members or voter_ids_of(facts.data.eventual_members) != voters:
+            return None  # Another set of voters may have formed a quorum.
+    read = [voter.member.id for voter in outage.voters if _is_accounted_for(voter, survivor)]
+    term, index = survivor.last
+    return ForcedLog(survivor.cluster_id, term, index, survivor.revision, tuple(sorted(voters)), tuple(read))
 
 
 def _is_emptied_node_starting(outage: Outage) -> bool:

@@ -17,6 +17,7 @@ from requorum.audit.journal.records import (
     BackupVerified,
     Confirmed,
     Ended,
+    ForcedLog,
     KeysDiscarded,
     Noted,
     RepairFound,
@@ -280,6 +281,55 @@ def test_a_later_run_keeps_the_counts(tmp_path: Path) -> None:
     summary = summarize(recoveries.write_run(tmp_path, recoveries.SECOND, stating(SINCE_FORCED, "unfinished")))
     assert summary["account"]["data_loss"]["headline"] == "22 keys, 1 user"
     assert (summary["loss"]["extent"], summary["loss"]["counts"]["deleted_keys"]) == ("some", 20)
+
+
+FORCED = replace(UNREAD, forced=ForcedLog(7, 2, 100, 50, voters=(1, 2, 3, 4, 5), read=(1,)))
+
+
+@pytest.mark.parametrize(
+    ("first", "returned", "lost_keys", "headline"),
+    [
+        (FORCED, (2, 3), 0, "None"),
+        (FORCED, (2, 3), 4, "4 keys"),
+        (FORCED, (2,), 0, "Unknown"),
+        (FORCED, (2,), 4, "4 keys or more"),
+        (FORCED, (2, 9), 0, "Unknown"),
+        (replace(FORCED, has_replaced_writes=True), (2, 3), 0, "Unknown"),
+        (UNREAD, (2, 3), 0, "Unknown"),
+    ],
+)
+def test_returned_voters_settle_the_loss_once_the_rest_is_no_quorum(tmp_path, first, returned, lost_keys, headline):
+    answers_of(tmp_path, stating(first), recoveries.forced())
+    records = [(0, KeysDiscarded((f"h{voter}",), only_count=lost_keys, voters=(voter,))) for voter in returned]
+    account = account_of(
+        recoveries.write_run(tmp_path, recoveries.SECOND, stating(SINCE_FORCED, "unfinished"), records)
+    )
+    assert account.loss.headline == headline
+    assert ("h2, h3" in account.loss.learnt) == (headline in ("None", "4 keys"))
+
+
+@pytest.mark.parametrize(("unread", "headline"), [(("b",), "None"), (("b", "c"), "Unknown")])
+def test_a_resumed_removal_remembers_that_the_member_had_nothing_more(tmp_path: Path, unread, headline) -> None:
+    first = replace(NO_LOSS, uninspected=("b",), why_complete="Any words.")
+    answers_of(tmp_path, stating(first, "degraded"), recoveries.step("test_fence", 1))
+    second = stating(replace(NO_LOSS, uninspected=unread), "unfinished")
+    assert answers_of(tmp_path, second, name=recoveries.SECOND)["data_loss"].headline == headline
+
+
+@pytest.mark.parametrize(
+    ("part", "headline"), [({"lost_keys": 3}, "3 keys or more"), ({"given_up": ("-",)}, "Some writes")]
+)
+def test_a_run_without_lists_states_the_loss_that_it_has_foreseen(tmp_path: Path, part, headline) -> None:
+    assert answers_of(tmp_path, stating(replace(UNREAD, **part)), recoveries.forced())["data_loss"].headline == headline
+
+
+@pytest.mark.parametrize(("is_altered", "headline"), [(True, "None"), (False, "4 keys")])
+def test_a_result_that_contradicts_the_confirmation_says_why(tmp_path: Path, is_altered, headline) -> None:
+    listed = KeysDiscarded(("b",), changed_count=4, is_altered=is_altered)
+    loss = account_of(
+        recoveries.write_run(tmp_path, recoveries.FIRST, stating(NO_LOSS, "degraded"), [(0, listed)])
+    ).loss
+    assert (loss.headline, bool(loss.learnt)) == (headline, not is_altered)
 
 
 def listing(*tasks):

@@ -100,7 +100,7 @@ def test_one_moved_member_is_not_started() -> None:
 def test_unreachable_voter_must_be_declared_lost() -> None:
     hosts = (moved(0), moved(1), unreachable(2))
     assert (verdict(*hosts).verdict, codes(verdict(*hosts))) == (Verdict.UNPROVEN, ["host-not-declared-lost"])
-    assert Unread.UNKNOWN.value in verdict(*hosts, lost=(2,)).loss
+    assert verdict(*hosts, lost=(2,)).possible_loss.assess(()).extent == "none"  # The other two are in every quorum.
 
 
 def test_emptied_hosts_move_too() -> None:

@@ -139,7 +139,7 @@ def test_two_of_four_voters_are_in_every_quorum() -> None:
     listed = members(0, 1, 2, 9, unstarted=[9])
     found = diagnose(inventory(), survey(stopped(0, data(0, listed)), stopped(1, data(1, listed)), emptied(2)))
     assert (found.verdict, found.acts) == (Verdict.LOST, True)
-    assert "How many there were is unknown" in found.loss
+    assert found.possible_loss.assess(()).extent == "none"
 
 
 def test_abort_needs_no_host_for_it() -> None:
