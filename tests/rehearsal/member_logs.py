@@ -36,6 +36,7 @@ _OVERLOAD = {"slow", "disk-slow", "clock-skew", "timeouts", "health-failed"}
 _REFUSALS = {
     "certificate-expired",
     "certificate-wrong",
+    "certificate-absent",
     "scheme-mismatch",
     "login-refused",
     "revision-gone",

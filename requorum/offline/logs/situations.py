@@ -389,12 +389,19 @@ SITUATIONS = (
         (
             "bad certificate", "unknown authority", "unknown certificate", "certificate is valid for",
             "certificate is not valid for", "cannot validate certificate", "incompatible key usage",
-            "does not match any of DNSNames", "didn't provide a certificate", "tls: certificate required",
+            "does not match any of DNSNames", "tls: certificate required",
             "does not match public key", "failed to verify certificate", "failed to verify client", "legacy Common Name",
             "KeyFile and CertFile", "failed to find any PEM data", "certificate verify failed", "x509: certificate",
             "client certificate authentication failed", "crt: no such file", "pem: no such file", "key: no such file",
         ),
         ended_by=(*_RECONNECTED, *_PEER_REPAIRED), repeats=1,
+    ),
+    Situation(
+        "certificate-absent", "A client shows no certificate", ("client didn't provide a certificate",),
+        "etcd requires one. If the address is that of a member, correct its peer certificate's settings. If it is a "
+        "client, give it a certificate. A probe, such as Requorum's after a renewal, causes a few such lines.",
+        _CERTIFICATES, ("didn't provide a certificate",),
+        ended_by=(*_RECONNECTED, *_PEER_REPAIRED), repeats=10,
     ),
     Situation(
         "scheme-mismatch", "Only one side uses TLS", ("does not look like a TLS handshake",),

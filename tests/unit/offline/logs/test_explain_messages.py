@@ -43,6 +43,7 @@ cluster-id-mismatch May 26 22:00:14 a etcd[63]: request sent was ignored (cluste
 member-emptied {"level":"fatal","msg":"discovery failed","error":"member 8e9e05c5 has already been bootstrapped"}
 address-changed time="2021-03-23T15:49:28Z" level=info msg="this server is a not a member of the etcd cluster."
 certificate-expired Err: "transport: authentication handshake failed:\nx509: certificate has expired or is not yet valid"
+certificate-absent {"msg":"rejected connection on peer endpoint","error":"tls: client didn't provide a certificate"}
 certificate-wrong {"msg":"rejected connection","error":"tls: \"192.0.2.1\" does not match any of DNSNames [\"a\"]"}
 settings-wrong {"level":"fatal","msg":"discovery failed","error":"couldn\u0027t find local name \"a\""}
 slow W | etcdserver: read-only range request "key:\"/a\" " with result "size:5" took too long (1.2s) to execute
@@ -396,6 +397,12 @@ def test_an_empty_log_is_not_taken_for_a_healthy_one(pipe: Pipe, capsys: pytest.
 def test_a_mistyped_code_is_still_a_usage_error() -> None:
     with pytest.raises(SystemExit, match=r"^4$"):
         cli.main(["explain", "alarm-nospac"])
+
+
+@pytest.mark.parametrize(("count", "names"), [(3, []), (30, ["certificate-absent"])])
+def test_a_few_connections_without_a_certificate_are_probes(count: int, names: list[str]) -> None:
+    refused = b"Jan 03 19:15:36 rejected connection on peer endpoint: tls: client didn't provide a certificate\n"
+    assert current_names(refused * count + b"Jan 03 19:15:40 finished scheduled compaction\n") == names
 
 
 def test_a_pasted_refusal_explains_its_code(capsys: pytest.CaptureFixture[str]) -> None:
