@@ -10,8 +10,8 @@ from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get
 
 Value = TypeVar("Value")
 
-_LARGEST = 10**18
-"""No count or duration is larger. The comparison also excludes infinity and NaN."""
+_LARGEST = 2**64
+"""No ID of etcd, count or duration is as large. The comparison also excludes infinity and NaN."""
 
 
 class FieldError(ValueError):
