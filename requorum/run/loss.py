@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent
+from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent, LossPeriod
 from requorum.common.wording import lines
 
 
@@ -19,6 +19,16 @@ class Unread(Enum):
     UNKNOWN = "Any write that reached only the lost members is lost. How many there were is unknown."
     ALL_READ = "The data of every voting member was read, so no write is unaccounted for."
     NEVER_STARTED = "No write is unaccounted for: the voters without data have never started."
+
+
+@dataclass(frozen=True)
+class MissingWrites:
+    """Which writes a forced survivor can lack: none, those of a period, or unknown ones. See `run.loss_period`."""
+
+    evidence: str
+    """What shows that, or why it is unknown, in a sentence."""
+    period: LossPeriod | None = None
+    is_none: bool = False
 
 
 @dataclass(frozen=True)
@@ -68,6 +78,19 @@ class Loss:
     """A comparison has shown that discarded data has writes of its own."""
     lost_keys: int = 0
     """How many keys those writes concern, if that is known. It may change while clients write."""
+    missing: MissingWrites | None = None
+    """It stands in place of `Unread.UNKNOWN`, which then only gives the line that a plan records."""
+
+    def with_missing(self, missing: MissingWrites) -> Loss:
+        """Return this loss with what the service logs show of the writes that no data has."""
+        if missing.is_none and self.extent == "none":
+            return replace(self, missing=missing, why_complete=missing.evidence)
+        return replace(self, missing=missing)
+
+    @property
+    def untimed(self) -> str:
+        """The text without the period, whose times vary a little from one survey to the next."""
+        return str(replace(self, missing=None))
 
     def _as_complete(self) -> Loss | None:
         """Return this loss without its doubt about unread data; None unless `why_complete` removes that doubt."""
@@ -100,7 +123,16 @@ class Loss:
             is_from_all_files=self.is_salvaged or self.unread is Unread.ALL_READ,
             forced=self._assess_forced(),
             expected_keys=self.lost_keys,
+            period=self._find_period(),
         )
+
+    def _find_period(self) -> LossPeriod | None:
+        """Return the period of the missing writes, unless another history loses writes, which may be of any time."""
+        if self.missing is None or self.earlier or self.left_out or self.has_replaced_writes:
+            return None
+        if self.other_histories is not None and not self.has_other_histories_writes:
+            return None
+        return self.missing.period
 
     def _is_restated(self) -> bool:
         """Return whether it only says that some data is unread. A resumed run no longer sees whose members those were."""
@@ -130,7 +162,7 @@ class Loss:
     @property
     def stable_lines(self) -> list[str]:
         """The text without its volatile parts, as a plan records it."""
-        text = str(replace(self, why_complete=""))
+        text = replace(self, why_complete="").untimed
         for part in (*self.volatile, *self.counts, *self.given_up):
             text = text.replace(f"\n{part}", "").replace(part, "")
         return text.splitlines()
@@ -164,6 +196,8 @@ class Loss:
     def _describe_kept_history(self, *, with_answer: bool) -> str:
         # `why_none` speaks only for the members that stay, so it does not apply if the replaced ones have more.
         if not self.why_none or self._loses_replaced_writes():
+            if self.missing and self.unread is Unread.UNKNOWN:
+                return self._describe_missing(self.missing, with_answer=with_answer)
             unread = self.unread.value if self.unread else ""
             text = lines(self.known, unread, self.notes, *self.counts)
             return f"Unknown. {text}" if self.is_past_unknown and with_answer else text
@@ -172,6 +206,18 @@ class Loss:
         if uninspected:
             return f"No loss is known, but the data on {uninspected} could not be read. {self.why_none}"
         return f"None. {self.why_none}" if with_answer else self.why_none
+
+    def _describe_missing(self, missing: MissingWrites, *, with_answer: bool) -> str:
+        if missing.period is not None:
+            is_headline = self._find_period() is not None and self._find_extent() == "unknown"
+            answer = f"{missing.period.headline}." if with_answer or not is_headline else ""
+        elif missing.is_none:
+            answer = ""  # Something else is lost.
+        else:
+            answer = "Any write that reached only the lost members is lost."
+            answer = f"Unknown. {answer}" if with_answer and self.extent != "some" else answer
+        known = "" if self.extent == "none" else self.known
+        return lines(f"{answer} {missing.evidence}".strip(), known, self.notes, *self.counts)
 
     def _is_kept_history_whole(self) -> bool:
         return bool(self.why_none) and not self.earlier and not self.uninspected

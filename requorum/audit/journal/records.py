@@ -107,6 +107,18 @@ class ForcedLog:
 
 
 @dataclass(frozen=True)
+class LossPeriod:
+    """The period in which every write that can be missing was acknowledged."""
+
+    since: str
+    until: str
+    """Empty if nothing shows when the lost members stopped."""
+    evidence: str
+    """What shows `since`, in a sentence."""
+    headline: str
+
+
+@dataclass(frozen=True)
 class AssessedLoss:
     """What one diagnosis has established about the loss. `KeysDiscarded` adds the counts once the run has acted."""
 
@@ -125,6 +137,7 @@ class AssessedLoss:
     is_from_all_files: bool = False
     """It follows from the files of all members, including the damaged ones."""
     forced: ForcedLog | None = None
+    period: LossPeriod | None = None
     expected_keys: int = 0
     """How many keys are known to be lost before any list is written."""
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from requorum.audit.journal.records import AssessedLoss, KeysDiscarded, LossExtent, RunOutline
+from requorum.audit.journal.records import AssessedLoss, KeysDiscarded, LossExtent, LossPeriod, RunOutline
 from requorum.audit.report.discarded import describe_counts, merge_alike
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
@@ -62,17 +62,18 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     confirmed = _list_losses(recovery)
     losses = [_settle(loss, lists) for loss in confirmed]
     is_settled = losses != confirmed
+    period = _find_period(losses)  # The lists are of the same members, and have no times.
     # A list reads each member alone. That it is incomplete does not refute what all files together have shown.
     if not _is_known_lossless(losses) or any(record.has_loss for record in lists):
         losses += _assess_lists(lists)
     if not losses:
         detail = "The run found no plan that it could carry out."
         return StatedLoss(label, "Not assessed", detail, AssessedLoss("unknown"))
-    total = _add_up(losses)
+    total = replace(_add_up(losses), period=period)
     counted = [record for record in lists if record.has_loss]
     learnt = _describe_learnt(confirmed, lists, is_settled=is_settled)
     if not counted:
-        headline = _HEADLINES[total.extent]
+        headline = period.headline if period and total.extent == "unknown" else _HEADLINES[total.extent]
         if total.extent == "some" and total.expected_keys:  # The run has ended before its lists, or has none.
             total = replace(total, has_unread_writes=True)
             headline = f"{plural(total.expected_keys, 'key', grouped=True)} or more"
@@ -86,8 +87,19 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     headline = ", ".join(plural(count, noun, grouped=True) for noun, count in counts.items() if count)
     if total.has_unread_writes:
         headline += " or more"
-    detail = lines(learnt, describe_counts("The old data", longest), *total.reasons)
+    # The headline of the period has given way to the counts, and the reasons refer to it.
+    is_period_unsaid = period and not any(period.headline in reason for reason in total.reasons)
+    timed = f"{period.headline}." if period and is_period_unsaid else ""
+    detail = lines(learnt, describe_counts("The old data", longest), timed, *total.reasons)
     return StatedLoss(label, headline, detail, total, longest, learnt)
+
+
+def _find_period(losses: Sequence[AssessedLoss]) -> LossPeriod | None:
+    """Return the period that covers every loss; None if there is no loss, or if one may be from outside it."""
+    periods = [loss.period for loss in losses if loss.extent != "none"]
+    if not periods or any(period != periods[0] for period in periods):
+        return None
+    return periods[0]
 
 
 def _settle(loss: AssessedLoss, lists: Sequence[KeysDiscarded]) -> AssessedLoss:

@@ -124,8 +124,10 @@ def _describe(answer: Answer) -> dict[str, object]:
 
 def _describe_loss(loss: StatedLoss) -> dict[str, object]:
     counted = loss.counted
+    period = loss.total.period
     return {
         "extent": loss.total.extent,
+        "period": period and {"since": period.since, "until": period.until or None, "evidence": period.evidence},
         "read": loss.total.read,
         "unread": loss.total.unread,
         "counts": counted

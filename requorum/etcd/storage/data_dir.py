@@ -67,8 +67,6 @@ class DataDir:
     """The term and checksum of some entries, by index. Committed ones are the same on every member of a cluster."""
     tail: Tail | None = None
     """The uncommitted entries; None if the WAL or the database could not be read."""
-    leader_lost: float | None = None
-    """When the member lost its leader, as a Unix time; None if unknown."""
     unread: bool = False
     """The data could not be fetched (a slow link, a hanging disk), so it is not known to be damaged or missing."""
     raft: ConfState | None = None

@@ -38,6 +38,7 @@ from requorum.hosts.facts.state.v2_api import NOT_QUERIED, V2
 from requorum.hosts.launchers.facts import preamble, service
 from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
 from requorum.hosts.launchers.facts.service import Unit
+from requorum.offline.logs.contact import Event
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import filtered, harmless
@@ -127,6 +128,8 @@ class HostFacts:
     """What its process has shown when it was asked. That is done along with the `links`."""
     ending: Ending | None = None
     """How etcd last ended. A survey reads this only for a member that does not serve."""
+    contact: tuple[Event, ...] = field(default=(), compare=False)
+    """What its service log shows of its contact with its peers, by the host's clock. It is read unless it serves."""
     links: tuple[Link, ...] = ()
     """Whether it reaches the other members. They are probed only if a running member should have a leader and has none."""
     companions: tuple[str, ...] = field(default=(), compare=False)

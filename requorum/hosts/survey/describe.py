@@ -16,6 +16,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import started_hosts
 from requorum.hosts.facts.without_member import EMPTIED, EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.facts.observed import describe_origins, launcher_of
+from requorum.offline.logs.contact import find_leader_loss
 from requorum.run.unknown import UnreachableHost
 
 
@@ -142,7 +143,8 @@ def describe_store(reached: Mapping[str, HostFacts], survivor: str) -> StoreMeas
 
 def leader_lost_at(hosts: Iterable[HostFacts]) -> str:
     """Return when the last of these members lost its leader; empty if no service log shows that."""
-    times = [facts.data.leader_lost for facts in hosts if facts.data and facts.data.leader_lost is not None]
+    losses = (find_leader_loss(facts.contact) for facts in hosts if facts.data)
+    times = [at for at in losses if at is not None]
     return journal_time(datetime.fromtimestamp(max(times), timezone.utc)) if times else ""
 
 

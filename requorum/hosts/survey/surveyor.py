@@ -63,6 +63,7 @@ from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
 from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
+from requorum.offline.logs.contact import Event, merge_readings, parse_contact
 from requorum.offline.logs.errors import is_overcome, parse_crash
 from requorum.remote import (
     Output,
@@ -166,8 +167,8 @@ class Surveyor:
     platforms: Sequence[Platform[Any]] = ()
     lost: frozenset[str] = frozenset()
     """The hosts that are declared lost. If no member can be identified on one, it is a `HostWithoutMember`."""
-    leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
-    """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
+    contacts: dict[str, tuple[Event, ...]] = field(default_factory=dict)
+    """What each host's service log has shown in this run. The log of a pod's next container no longer shows it."""
     hints: Mapping[str, Hints] = field(default_factory=dict)
     """What the inventory says about each host's deployment."""
     trials: dict[tuple[str, int | None], Trial] = field(default_factory=dict)
@@ -285,6 +286,10 @@ class Surveyor:
         if _is_unhealthy_member(facts):
             is_undisturbed = isinstance(known, HostFacts) and _has_not_ended(known, facts)
             facts = self.with_data(facts, may_have_ended=not is_undisturbed)
+        elif not facts.api.is_healthy:
+            # The log usually outlasts the data. It is read while the other hosts' data is.
+            is_idle = isinstance(known, HostFacts) and not known.processes and not facts.processes
+            facts = replace(facts, contact=self.contacts.get(name, ()) if is_idle else self._recall_contact(facts))
         # A WAL on a missing disk counts as gone once its host is declared lost. The database may be on another disk.
         has_no_wal = not facts.has_data or (facts.data is not None and facts.machine.data_hidden and name in self.lost)
         return self._with_db_only_revision(facts) if has_no_wal and facts.machine.has_database else facts
@@ -487,7 +492,8 @@ class Surveyor:
     def with_data(self, facts: HostFacts, *, may_have_ended: bool = True) -> HostFacts:
         """Return the facts of a member that does not serve, with its data and what its service log says."""
         with ThreadPoolExecutor(max_workers=4) as pool:  # in parallel, because a container's log is slow to read
-            lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
+            contact = pool.submit(self._recall_contact, facts)
+            crashed = pool.submit(self.crash, facts)
             observed = pool.submit(self._activity, facts)
             ended = pool.submit(self.ending, facts) if may_have_ended else None
             data = self.data(facts)
@@ -497,9 +503,7 @@ class Surveyor:
             crash = None
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
             data = self.with_trial(facts.name, replace(data, crash=data.crash or crash))
-        if (at := lost.result()) is not None:
-            self.leaders_lost[facts.name, data.last] = at
-        return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))
+        return replace(facts, data=data, contact=contact.result())
 
     def with_trial(self, name: str, data: DataDir) -> DataDir:
         """Return a host's data with the result of its trial, if there has been one."""
@@ -520,13 +524,16 @@ class Surveyor:
             return replace(facts, db_only_revision=db.revision, db_only_index=db.consistent_index or 0)
         return facts
 
-    def leader_lost(self, facts: HostFacts) -> float | None:
-        """Return the Unix time at which a member lost its leader; None if it is unknown."""
+    def contact(self, facts: HostFacts) -> tuple[Event, ...]:
+        """Return what a member's service log shows of its contact with its peers; nothing if it cannot be read."""
         try:
-            result = self.remotes[facts.name].run(harmless(service_log.LEADER_COMMAND), seconds=15)
-            return service_log.parse_leader_loss(result.stdout)
+            return parse_contact(self.remotes[facts.name].run(service_log.CONTACT_COMMAND, seconds=15).stdout)
         except RemoteError:
-            return None
+            return ()
+
+    def _recall_contact(self, facts: HostFacts) -> tuple[Event, ...]:
+        self.contacts[facts.name] = merge_readings(self.contacts.get(facts.name, ()), self.contact(facts))
+        return self.contacts[facts.name]
 
     def crash(self, facts: HostFacts) -> Crash | None:
         """Return how a member crashes on its data; None if it responds, or if its service log shows no such crash."""

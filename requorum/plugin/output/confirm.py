@@ -23,7 +23,7 @@ from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
-from requorum.run.description import NOT_BINDING, Item
+from requorum.run.description import DATA_LOSS, NOT_BINDING, Item
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
@@ -63,7 +63,9 @@ def _consequences(run: BaseRun) -> list[Item]:
 
 
 def _binding_consequences(run: BaseRun) -> list[Item]:
-    return [item for item in _consequences(run) if item[0] not in NOT_BINDING]
+    loss = run.current_diagnosis.possible_loss
+    items = [item for item in _consequences(run) if item[0] not in NOT_BINDING]
+    return [(DATA_LOSS, loss.untimed) if item == (DATA_LOSS, str(loss)) else item for item in items]
 
 
 def _items(run: BaseRun) -> Iterator[Item]:

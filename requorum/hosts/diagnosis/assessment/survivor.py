@@ -21,7 +21,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
 
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
@@ -66,8 +65,6 @@ class Candidate:
     has_stale_entries: bool
     """The WAL has outdated entries above a snapshot that the member received."""
     tail: Tail | None
-    leader_lost: float | None
-    """When the member lost its leader, in Unix time."""
     is_marked: bool
     """An unfinished recovery has chosen it. A fenced peer saves its commit index, which must not change that choice."""
     fault: str = ""
@@ -189,7 +186,6 @@ def _make_candidate(facts: HostFacts, reached: Sequence[HostFacts], *, keep_tail
         half_forced=half_forced,
         has_stale_entries=data.log.stale,
         tail=data.tail,
-        leader_lost=data.leader_lost,
         is_marked=facts.own_marker is not None,
     )
 
@@ -441,21 +437,7 @@ def loss_if_forced(survivor: Candidate, lacks: str = "") -> Loss:
     else:
         entries = survivor.tail.description if survivor.tail else f"{discarded} entries"
         known = f"The uncommitted WAL entries of {name} are lost, because of `keep_tail: false`: {entries}."
-    leader_loss = _describe_leader_loss(survivor)
-    return Loss(
-        lines(lacks, known),
-        Unread.UNKNOWN,
-        leader_loss,
-        volatile=(leader_loss,),
-        extent="unknown" if lacks or discarded else "none",
-    )
-
-
-def _describe_leader_loss(survivor: Candidate) -> str:
-    if survivor.leader_lost is None:
-        return f"It is not known when {survivor.name} lost its leader."
-    time = datetime.fromtimestamp(survivor.leader_lost, timezone.utc)
-    return f"{survivor.name} lost its leader at {time:%Y-%m-%d %H:%M:%S} UTC."
+    return Loss(lines(lacks, known), Unread.UNKNOWN, extent="unknown" if lacks or discarded else "none")
 
 
 def _describe_unkeepable(survivor: Candidate, ranked: Sequence[Candidate]) -> str:

@@ -14,10 +14,10 @@ from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
-from requorum.hosts.diagnosis.preflight.running import is_in_quorum
 from requorum.hosts.diagnosis.unreachable import reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
+from requorum.hosts.diagnosis.verdict.missing_writes import find_missing
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, roles_alone, unproven
 from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.hosts.diagnosis.wording import acceptance
@@ -200,12 +200,8 @@ def _describe_reason_to_force(outage: Outage) -> str:
 def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:
     """Add what the other hosts and members may have to the loss that the survivor's own data shows."""
     hosts = outage.hosts
-    notes = []
-    # The existing note says when the survivor lost its leader. That would mislead while the members have a quorum.
-    if not any(map(is_in_quorum, hosts.not_stale)):
-        notes.append(loss.notes)
     ignored = describe_uninspected(reached_hosts(outage.survey), hosts.emptied, hosts.inventory, survivor.revision)
-    notes.append(ignored)
+    notes = [ignored]
     if loss.extent == "none" and (ignored or outage.unverified):
         loss = replace(loss, extent="unknown")
     for member in outage.unverified:
@@ -215,7 +211,10 @@ def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:
         )
     loss = replace(loss, unread=_unread_writes(outage, survivor), notes=lines(*notes))
     forced = _find_forced_log(outage, survivor)
-    if forced is None or loss.unread is not Unread.UNKNOWN:
+    if loss.unread is not Unread.UNKNOWN:
+        return loss
+    loss = loss.with_missing(find_missing(outage, survivor, forced))
+    if forced is None:
         return loss
     # Members that an earlier recovery has removed may have continued on their own.
     if loss.extent == "none" and not hosts.removed_by and not has_quorum_without(set(forced.voters), forced.read):

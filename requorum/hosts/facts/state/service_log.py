@@ -1,12 +1,14 @@
-"""Read the service log of a host's member: its crashes, the errors of its present process, and when it lost its leader."""
+"""Read the service log of a host's member: its crashes, the errors of its present process, and its contact with its peers."""
 
 from __future__ import annotations
 
 import re
+from shlex import quote
 
 from requorum.common.shell import call, shell_script
 from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import LOG
+from requorum.offline.logs import contact
 from requorum.offline.logs.causes import MEASURED_ON_HOSTS, LoggedCause, find_logged_causes
 from requorum.offline.logs.errors import CRASH_LINES, SLACK_SECONDS, list_last_messages, timed_lines
 
@@ -36,8 +38,10 @@ _SENDER = re.compile(r"\S+ \S+ \S+\[(\d+)\]: ")
 
 LINES = 50_000
 """How many of the newest lines are searched for the leader. A member without one logs several lines per second."""
-_LEADER_EVENT = "raft.node: [0-9a-f]+ (lost|elected|changed) leader"
-LEADER_COMMAND = f"{LOG}last_logged {LINES} '{_LEADER_EVENT}'\ntrue\n"
+CONTACT_COMMAND = (
+    f"#: the elections, connections and stops in etcd's service log\n{LOG}"
+    f"logged_matches {LINES} {quote(contact.LINES)} {quote(contact.FREQUENT_LINES)}\ntrue\n"
+)
 
 
 def parse_errors(output: str, process: Process | None = None) -> tuple[str, ...]:
@@ -78,9 +82,3 @@ def _select_own_lines(log: str, process: Process, clocks: str) -> str:
         elif pid != 1 and at > started:
             since_start.append(line)
     return "\n".join(with_own_id or since_start)
-
-
-def parse_leader_loss(output: str) -> float | None:
-    """Return the Unix time at which the leader was lost; None if the log does not show it or ends with a leader."""
-    at, text = next(timed_lines(output.strip()), (None, ""))
-    return at if re.findall(_LEADER_EVENT, text)[-1:] == ["lost"] else None

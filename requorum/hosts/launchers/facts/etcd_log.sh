@@ -20,17 +20,20 @@ timed_log() {
     esac
 }
 
-# Print the newest of the last lines that matches a pattern, after its time.
-last_logged() {
-    local count=$1 pattern=$2
+# Print those of the last lines that match a pattern, each after its time. Of the lines that match
+# `frequent` with the same text, only the newest ten are printed.
+logged_matches() {
+    local count=$1 pattern=$2 frequent=$3
     find_runtime
+    # The log is read backwards, so that a limit cuts off only its oldest lines.
     if has_own_unit; then
-        # The journal can be read backwards, which ends at the first match.
-        timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n "$count" 2> /dev/null |
-            grep -m 1 -E "$pattern"
+        timeout 3 journalctl -u "$unit" -o short-iso --no-pager --all -r -n "$count" 2> /dev/null
     else
-        timed_log "$count" | grep -E "$pattern" | tail -n 1
-    fi
+        timed_log "$count" | tac
+    fi | LC_ALL=C grep -aE "$pattern" | cut -c 1-450 | awk -v frequent="$frequent" '
+        match($0, frequent) && ++seen[substr($0, RSTART, RLENGTH)] > 10 {next}
+        {print}
+        ++printed == 1500 {exit}' | tac
 }
 
 # Print the last lines as etcd wrote them.

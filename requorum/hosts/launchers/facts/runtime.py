@@ -124,7 +124,7 @@ LOG = (
     + shell_script("hosts/launchers/facts/etcd_log.sh")
     + POD_LOG
 )
-"""Shell: `etcd_log LINES` prints the end of etcd's service log. `timed_log` and `last_logged` add the times."""
+"""Shell: `etcd_log LINES` prints the end of etcd's service log. `timed_log` and `logged_matches` add the times."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 
 import pytest
@@ -102,23 +101,9 @@ def test_each_unapplied_entry_can_add_one_revision(consistent, revision, highest
     assert candidate_with(data(0, consistent=consistent, revision=revision)).max_revision == highest
 
 
-@pytest.fixture
-def east_of_utc():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("TZ", "JST-9")
-        time.tzset()
-        yield
-    time.tzset()
-
-
-@pytest.mark.usefixtures("east_of_utc")
-def test_loss_gives_the_time_since_which_writes_may_be_missing_but_a_plan_does_not_depend_on_it():
-    loss = loss_if_forced(candidate_with(replace(data(0), leader_lost=1764062000.0)))
+def test_plan_records_the_released_sentences():
     kept = f"Every acknowledged write in the WAL of {name(0)} is kept."
-    leader = f"{name(0)} lost its leader at 2025-11-25 09:13:20 UTC."
-    assert str(loss).splitlines() == [kept, Unread.UNKNOWN.value, leader]
-    assert loss.stable_lines == [kept, Unread.UNKNOWN.value]
-    assert f"It is not known when {name(0)} lost its leader." in str(loss_if_forced(candidate_with(data(0))))
+    assert loss_if_forced(candidate_with(data(0))).stable_lines == [kept, Unread.UNKNOWN.value]
 
 
 @pytest.mark.parametrize(("tail", "lost"), [(ONE_PUT, "1 WAL entry (100): 1 × put; keys: /a."), (None, "1 entries.")])

@@ -303,7 +303,7 @@ def test_interrupted_forced_start_is_repeated_if_no_member_has_more_data(applied
         inventory(lost=[1, 2]), survey(half_forced((9, 103), 101, applied=applied), behind, unreachable(2))
     )
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
-    assert found.loss.startswith(f"Every acknowledged write in the WAL of {name(0)} is kept.")
+    assert found.possible_loss.extent == "none"
 
 
 # A survivor whose WAL a recovery has committed, but that was not forced

@@ -82,10 +82,10 @@ def record_generation(name: str) -> None:
     outputs = {fact: output_of(lab, "etcd-0", command) for fact, command in wanted.items()}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
-    alone = lambda: "lost leader" in lab.run("etcd-0", service_log.LEADER_COMMAND).stdout  # noqa: E731
+    alone = lambda: "lost leader" in lab.run("etcd-0", service_log.CONTACT_COMMAND).stdout  # noqa: E731
     until("the leader to be lost", alone)
     outputs |= {
-        "contact": output_of(lab, "etcd-0", service_log.LEADER_COMMAND),
+        "contact": output_of(lab, "etcd-0", service_log.CONTACT_COMMAND),
         "api-alone": output_of(lab, "etcd-0", wanted["api"]),
     }
     save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2], outputs)
@@ -97,7 +97,7 @@ def record_alarm(name: str) -> None:
     outputs = {"api": output_of(lab, "etcd-0", API_COMMAND)}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
-    until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", service_log.LEADER_COMMAND).stdout)
+    until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", service_log.CONTACT_COMMAND).stdout)
     outputs["api-alone"] = output_of(lab, "etcd-0", API_COMMAND)
     save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", outputs)
 

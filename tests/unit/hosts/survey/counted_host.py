@@ -60,7 +60,7 @@ class Counted(LocalShell):
 
     def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
         assert not change, script
-        if script in (service_log.LEADER_COMMAND, service_log.CRASH_COMMAND):
+        if script in (service_log.CONTACT_COMMAND, service_log.CRASH_COMMAND):
             self.meanwhile.append("crash" if script == service_log.CRASH_COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
         if script == ending.COMMAND:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.survey.surveyor import Surveyor, foreign_urls
+from requorum.offline.logs.contact import Event
 from requorum.remote import RemoteError
 from requorum.run.unknown import UnreachableHost
 
@@ -19,7 +20,7 @@ class Scripted(Surveyor):
     first: dict[str, HostFacts | UnreachableHost] = field(default_factory=dict)
     later: dict[str, HostFacts] = field(default_factory=dict)
     on_disk: DataDir | None = None
-    logged: float | None = None
+    logged: tuple[Event, ...] = ()
 
     def one_or_unreachable(
         self, name: str, known: HostFacts | UnreachableHost | None = None
@@ -41,7 +42,7 @@ class Scripted(Surveyor):
     def ending(self, facts: HostFacts) -> None:
         return None
 
-    def leader_lost(self, facts: HostFacts) -> float | None:
+    def contact(self, facts: HostFacts) -> tuple[Event, ...]:
         return self.logged
 
     def _with_listening_peers(self, reached: Mapping[str, HostFacts], seconds: float) -> dict[str, HostFacts]:

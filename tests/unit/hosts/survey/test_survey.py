@@ -18,6 +18,7 @@ from requorum.hosts.facts.host import FactName, HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
 from requorum.hosts.survey.surveyor import Surveyor, foreign_urls
+from requorum.offline.logs.contact import Event, Kind
 from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError, UnexpectedOutputError
 from requorum.remote.result import as_text
 from requorum.run.unknown import UnreachableHost
@@ -65,19 +66,15 @@ def test_a_later_survey_asks_how_etcd_ended_unless_it_has_kept_running(
     assert asked == [name(0)] * is_read
 
 
-@pytest.mark.parametrize(
-    ("last", "expected"), [((2, 100), 1764062000.0), ((3, 101), None)], ids=["same WAL", "had a leader since"]
-)
-def test_time_of_leader_loss_outlives_the_container_that_logged_it(
-    last: tuple[int, int], expected: float | None
-) -> None:
-    """The liveness probe may kill a pod while the operator reads the prompt. That must not invalidate the confirmation."""
-    first = survey(leaderless(0))
-    before = Scripted(dict.fromkeys(first), "/backup", first=first, on_disk=data(0), logged=1764062000.0)  # type: ignore[arg-type]
+@pytest.mark.parametrize("later", [(), (Event(1764062100.0, Kind.RESTARTED),)], ids=["no log", "next container"])
+def test_service_log_outlives_the_container_that_wrote_it(later: tuple[Event, ...]) -> None:
+    """The liveness probe may kill a pod while the operator reads the prompt."""
+    first, lost = survey(leaderless(0)), Event(1764062000.0, Kind.LOST_LEADER)
+    before = Scripted(dict.fromkeys(first), "/backup", first=first, on_disk=data(0), logged=(lost,))  # type: ignore[arg-type]
     before.all()
-    [found] = replace(before, on_disk=data(0, last=last), logged=None).all().values()
-    assert isinstance(found, HostFacts)
-    assert found.data == replace(data(0, last=last), leader_lost=expected)
+    [facts] = replace(before, logged=later).all().values()
+    assert isinstance(facts, HostFacts)
+    assert facts.contact == (lost, *later)
 
 
 @pytest.mark.parametrize(("later", "verdict"), [({}, Verdict.UNPROVEN), (None, Verdict.DEGRADED)])

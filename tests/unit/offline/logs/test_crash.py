@@ -80,7 +80,7 @@ def test_a_panic_about_an_entry_counts_until_the_wal_has_it(
     crash = parse_crash(log(BEHIND.replace("90", str(member.data.log.last_index + lacking))))
     monkeypatch.setattr(Surveyor, "crash", lambda *_: crash)
     monkeypatch.setattr(Surveyor, "data", lambda *_: member.data)
-    monkeypatch.setattr(Surveyor, "leader_lost", lambda *_: None)
+    monkeypatch.setattr(Surveyor, "contact", lambda *_: ())
     surveyed = Surveyor({member.name: None}, "/backup").with_data(member, may_have_ended=False)
     assert bool(surveyed.data.crash) is counts
 

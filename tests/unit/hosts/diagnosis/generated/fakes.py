@@ -100,7 +100,7 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (surveyor, "locate_member", _locate),
         (trial, "_try_copy", lambda _, facts: fake.try_copy(facts.name)),
         (locks, "lock_all_hosts", lambda _: None),
-        (Surveyor, "leader_lost", lambda _, facts: None),
+        (Surveyor, "contact", lambda _, facts: ()),
         (
             histories,
             "have_common_record",

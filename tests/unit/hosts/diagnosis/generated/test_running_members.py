@@ -88,20 +88,21 @@ def test_a_force_that_is_needed_is_not_called_a_choice():
 
 
 @pytest.mark.parametrize(
-    ("state", "unread"),
+    ("state", "answer"),
     [
-        ("current damaged damaged", Unread.ALL_READ),
-        ("current crashing crashing", Unread.ALL_READ),
-        ("current damaged empty", Unread.UNKNOWN),
+        ("current damaged damaged", Unread.ALL_READ.value),
+        ("current crashing crashing", Unread.ALL_READ.value),
+        ("current damaged empty", "None. "),
+        ("current empty empty", "Unknown. "),
     ],
 )
-def test_the_loss_is_unknown_only_if_a_wal_was_not_read(state, unread):
-    assert unread.value in "\n".join(recover(state).messages)
+def test_the_loss_is_unknown_only_if_a_quorum_of_wals_was_not_read(state, answer):
+    assert answer in "\n".join(recover(state).messages)
 
 
 def test_a_wal_without_its_end_accounts_for_nothing(monkeypatch):
     monkeypatch.setattr(fakes, "SEGMENT_BYTES", 0)
-    assert Unread.UNKNOWN.value in "\n".join(recover.__wrapped__("current damaged damaged").messages)
+    assert "Unknown. Any write" in "\n".join(recover.__wrapped__("current damaged damaged").messages)
 
 
 @pytest.mark.parametrize(

@@ -79,7 +79,7 @@ def test_old_member_is_not_forced_until_the_lost_survivor_is_declared_lost() -> 
     assert diagnose(inventory(lost=[2]), hosts).verdict is Verdict.UNPROVEN
     found = diagnose(inventory(lost=[0, 2]), hosts)
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
-    assert found.loss.startswith(f"{LOSS} Its data is gone.\nFurther loss: Every acknowledged write in the WAL")
+    assert found.loss.startswith(f"{LOSS} Its data is gone.\nFurther loss: Unknown.")
 
 
 def test_reprovisioned_survivor_is_recognised_by_the_markers_of_other_hosts() -> None:

@@ -46,7 +46,7 @@ def test_lost_when_two_of_three_are_emptied() -> None:
     assert found.acts
     assert found.survivor == name(0)
     assert (found.members, found.others, found.joiners, found.missing) == (names(0), names(1, 2), names(1, 2), ())
-    assert Unread.UNKNOWN.value in found.loss
+    assert found.possible_loss.unread is Unread.UNKNOWN
     assert "Quorum needs 2 members, and only 1 can come back." in found.proof
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts.facts.state import service_log
+from requorum.offline.logs.contact import find_leader_loss, parse_contact
 
 RECORDED = Path(__file__).parents[1] / "recorded" / "hosts"
 AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
@@ -32,7 +33,7 @@ AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
     ],
 )
 def test_log_line_is_parsed(line: str, at: float | None) -> None:
-    assert service_log.parse_leader_loss(line + "\n") == at
+    assert find_leader_loss(parse_contact(line)) == at
 
 
 @pytest.mark.parametrize("version", ["3.3.25", "3.5.16"])
@@ -42,7 +43,7 @@ def test_recorded_logs_of_other_versions_are_parsed(version: str) -> None:
     printed = str(output["contact"]["stdout"])
     assert ('{"level":' in printed) == (version == "3.5.16")
     alone = float(output["machine"]["stdout"].partition("clock=")[2].split()[0])
-    found = service_log.parse_leader_loss(printed)
+    found = find_leader_loss(parse_contact(printed))
     assert found is not None
     assert -1 < found - alone < 60
 
@@ -57,10 +58,10 @@ def test_newest_line_counts(tmp_path) -> None:  # type: ignore[no-untyped-def]
     )
     journal.chmod(0o755)
     output = subprocess.run(
-        ["bash", "-c", service_log.LEADER_COMMAND],
+        ["bash", "-c", service_log.CONTACT_COMMAND],
         capture_output=True,
         text=True,
         check=True,
         env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
     )
-    assert service_log.parse_leader_loss(output.stdout) == AT
+    assert find_leader_loss(parse_contact(output.stdout)) == AT

@@ -20,6 +20,7 @@ from requorum.hosts.launchers.facts.runtime import KUBELET, LOG, TOOL, RuntimeFa
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from requorum.hosts.launchers.runtimes.static_pod.kubelet import set_force
+from requorum.offline.logs.contact import find_leader_loss, parse_contact
 from requorum.run.change import Change
 from tests.unit import builders as b
 from tests.unit.builders import with_advisor
@@ -199,7 +200,7 @@ def test_log_continues_across_pods(host: FakeSystemdHost) -> None:
     put(host, LOGS.format("0a"), "2026-01-02T03:05:00.1+01:00 stderr F started\n")
     host.run(f"touch -d '1 hour ago' {old}")
     assert host.run(f"{LOG}etcd_log 5", BOUND).stdout == f"{lost}\nstarted\n"
-    assert service_log.parse_leader_loss(host.run(service_log.LEADER_COMMAND, BOUND).stdout) == 1767319445
+    assert find_leader_loss(parse_contact(host.run(service_log.CONTACT_COMMAND, BOUND).stdout)) == 1767319445
 
 
 def test_log_comes_from_crictl_if_it_is_elsewhere(host: FakeSystemdHost) -> None:

@@ -11,13 +11,13 @@ import yaml
 from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES
-from requorum.hosts.facts.state import service_log
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers import pod as pod_facts
 from requorum.hosts.launchers.containers.manifest import ManifestError
 from requorum.hosts.launchers.facts import service
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
 from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.offline.logs.contact import find_leader_loss, parse_contact
 from tests.unit.builders import facts, parse_conf
 from tests.unit.hosts.launchers.facts.runtime_outputs import IMAGE, RUN, TEXTS, of_pod, of_unit
 
@@ -219,7 +219,7 @@ def test_quotes_and_spaces_that_docker_keeps_are_reported() -> None:
     ids=["journal", "docker"],
 )
 def test_leader_loss_is_parsed(line: str) -> None:
-    assert service_log.parse_leader_loss(line) == 1795914123.0
+    assert find_leader_loss(parse_contact(line)) == 1795914123.0
 
 
 def test_fence_of_each_runtime() -> None:
