@@ -8,8 +8,9 @@ from requorum.api import ACTS, Cluster, Role, Roles, find_discarding_hosts, post
 
 @role
 def discard_once(roles: Roles) -> tuple[str, ...]:
-    """Select the control node if any host's data is discarded."""
-    return roles.hosts(Role.CONTROL_NODE) if find_discarding_hosts(roles.diagnosis, roles.inventory) else ()
+    """Select the control node if any host's data is discarded, or a removed member has returned."""
+    is_needed = find_discarding_hosts(roles.diagnosis, roles.inventory) or roles.diagnosis.stale_members
+    return roles.hosts(Role.CONTROL_NODE) if is_needed else ()
 
 
 @step(78.5, "List the discarded keys", on=discard_once, when=ACTS)

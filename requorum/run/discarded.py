@@ -7,18 +7,27 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, closing
-from functools import cache
+from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 from typing import Protocol
 
-from requorum.audit.journal.records import DISCARDED, KeysDiscarded, Noted
+from requorum.audit.journal.records import (
+    DISCARDED,
+    AssessedLoss,
+    ForcedLog,
+    KeysDiscarded,
+    Noted,
+    RunOutline,
+    VerdictGiven,
+)
 from requorum.audit.report.discarded import describe_counts, merge_alike
 from requorum.common import invocation
 from requorum.common.consent import LossKind
 from requorum.common.parsing.utf8 import escape
-from requorum.common.text import size
+from requorum.common.text import plural, size
 from requorum.common.wording import command, lines
 from requorum.etcd.storage.keyless import AuthLoss
 from requorum.offline.backups.format import SavedFile
@@ -46,15 +55,24 @@ class DiscardedData(Protocol):
         """Return the copies of a member's old data in the run's directory; none if it had no data."""
 
 
-def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData) -> None:
-    """List the keys of these members' old data that the cluster lacks. Raises only JournalError."""
+def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData, altered: Collection[str] = ()) -> None:
+    """List the keys of these members' old data that the cluster lacks. Raises only JournalError.
+
+    `altered` has those of them that are replaced because their values differ from the majority's.
+    """
+    losses = _read_losses(run)
+    is_lossless = bool(losses) and all(loss.extent == "none" for loss in losses)
+    compare = partial(Sides, is_presumed_kept=is_lossless, forced=find_forced_log(run))
     records = []
     with closing(ExitStack()) as files:
         open_kept = cache(lambda: files.enter_context(open_source(data.kept(), ())))
         for member in members:
             try:
                 for copy in data.copies(member):
-                    records.append(_write_list(run, member, copy, open_kept()))
+                    record = _write_list(run, member, copy, partial(compare, open_kept()))
+                    # A key that the majority lacks may be a write all the same.
+                    is_altered = member in altered and bool(record.lost_keys) and not record.only_count
+                    records.append(replace(record, is_altered=is_altered))
             except Exception as error:  # noqa: BLE001 (not even a bug in a reader may fail the recovery)
                 records.append(KeysDiscarded((member,), doubt=explain_failure(error)))
     consent = run.inventory.consent
@@ -70,13 +88,31 @@ def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData) ->
             run.journal.add(Noted(run.step, CONTROL_NODE, text))
 
 
+def find_forced_log(run: BaseRun) -> ForcedLog | None:
+    """Return what the recovery's last forced start has kept; None if there was none, or no journal shows it."""
+    return next((loss.forced for loss in reversed(_read_losses(run)) if loss.forced), None)
+
+
+def _read_losses(run: BaseRun) -> list[AssessedLoss]:
+    """Return the losses that the runs of this recovery have stated, oldest first."""
+    earlier = []
+    own = []
+    for entry in run.journal.entries():
+        record = entry.record
+        if isinstance(record, RunOutline):
+            earlier.append(record.assessed_loss)
+        elif isinstance(record, VerdictGiven):
+            own = [record.assessed_loss]
+    return [loss for loss in (*earlier, *own) if loss and not loss.is_restated]
+
+
 def require_room(folder: Path, needed: int) -> None:
     """Raise OSError unless a run's directory can take this many bytes, and then still its reports."""
     if not measure_locally(folder).has_space_for(needed + _RESERVE):
         raise OSError(f"{folder} has less than {size(needed + _RESERVE)} free")
 
 
-def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDiscarded:
+def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source], Sides]) -> KeysDiscarded:
     name = f"{DISCARDED}/{copy.name.removesuffix('.tar.gz')}.txt"
     (run.folder / DISCARDED).mkdir(mode=0o700, exist_ok=True)
     names = hashlib.sha256()
@@ -84,7 +120,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
     first: dict[str, list[str]] = {ONLY_DISCARDED: [], CHANGED: [], DELETED: []}
     with atomic_file(run.folder / name) as file:
         with open_remains(copy) as discarded:
-            sides = Sides(kept, discarded)
+            sides = compare(discarded)
             for sign, key in sides.differences():
                 if sign not in first:
                     continue
@@ -96,7 +132,8 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
                 if counts[sign] <= KEYS_IN_REPORT:
                     first[sign].append(text[:_NAME_LENGTH] + "…" * (len(text) > _NAME_LENGTH))
             auth_loss = sides.compare_users()
-        doubt = _describe_doubt(sides, auth_loss)
+            doubt = _describe_doubt(sides, auth_loss)
+            voters = (sides.voter,) if sides.voter and not doubt else ()
         users = _escape_names(auth_loss.users if auth_loss else ())
         roles = _escape_names(auth_loss.roles if auth_loss else ())
         for kind, differing in (("Users", users), ("Roles", roles)):
@@ -132,6 +169,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDisc
         deleted=tuple(first[DELETED]),
         users=users,
         roles=roles,
+        voters=voters,
     )
 
 
@@ -152,6 +190,13 @@ def _describe(record: KeysDiscarded, folder: Path) -> str:
     subject = f"The old data of {', '.join(record.hosts)}"
     if not record.file:
         return f"{subject} has no list of discarded keys. {record.doubt}"
+    if record.is_altered and not record.has_loss:
+        keys = plural(record.changed_count + record.deleted_count, "key", grouped=True)
+        return lines(
+            f"{subject} differs from the majority's in {keys}. That was the fault, and no write is lost with it.",
+            "To see their names:",
+            command(invocation.join(["cat", str(folder.absolute() / record.file)])),
+        )
     if not record.has_loss:
         return f"{subject} shows no key or value that the kept data lacks. {record.doubt}".rstrip()
     return lines(

@@ -35,10 +35,9 @@ class KeyLoss:
     doubt: str = ""
     """Why the comparison is incomplete, in a full sentence."""
     deleted: KeySample = field(default_factory=KeySample, compare=False)
-    """Those of `only_kept` that the other side is known to have deleted. `reverse` cannot tell them."""
+    """Those of `only_kept` that the other side is known to have deleted."""
 
-    def reverse(self) -> KeyLoss:
-        """Return the cost of the opposite choice."""
-        return KeyLoss(
-            self.only_kept, self.changed, self.only_discarded, self.discarded_count, self.kept_count, self.doubt
-        )
+    @property
+    def lost_keys(self) -> int:
+        """How many keys are known to be lost."""
+        return 0 if self.doubt else self.only_discarded.count + self.changed.count + self.deleted.count

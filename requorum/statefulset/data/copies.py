@@ -17,6 +17,7 @@ from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.v2_keys import V2_NODE, V2_WRITE
+from requorum.etcd.storage.wal.log import Log
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.inspection.comparison import share_history
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input
@@ -120,6 +121,11 @@ class Copies:
         pairs = product(self._inspections[label].stretches, self._inspections[other].stretches)
         verdicts = {ours.agrees_with(theirs) for ours, theirs in pairs} - {None}
         return all(verdicts) if verdicts else None
+
+    def log_of(self, label: str) -> Log | None:
+        """Return the summary of an inspected copy's WAL; None unless all of it is readable."""
+        inspection = self._inspections.get(label)
+        return inspection.log if inspection else None
 
     def is_ahead_of(self, label: str, other: str) -> bool:
         """Return whether an inspected copy is known to have every write of another copy, and later ones."""

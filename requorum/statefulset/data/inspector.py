@@ -23,6 +23,7 @@ from requorum.offline.salvage.reading.sides import explain_failure, measure_loss
 from requorum.remote import RemoteError
 from requorum.remote.probes.disk import Room
 from requorum.remote.temp_dir import LocalDiskFullError
+from requorum.run.outvoted import has_voted_blank
 from requorum.run.patroni.elections import Prospect
 from requorum.run.snapshots.source import SnapshotSource
 from requorum.run.unknown import Needed
@@ -146,6 +147,18 @@ class VolumeInspector:
         return self._copies.shares_history(name, f"served-by-{serving.name}")
 
     def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
+        return self._copies.shares_wal(name, self._read_served_wal(serving))
+
+    def may_have_voted_blank(self, replica: Replica) -> bool:
+        try:
+            label = self._read_served_wal(replica) if replica.is_serving else replica.name
+        except (RefusalError, RemoteError):  # This only qualifies the statement of loss, so it must not stop a run.
+            return True
+        log = self._copies.log_of(label)
+        return log is None or has_voted_blank(log)
+
+    def _read_served_wal(self, serving: Replica) -> str:
+        """Fetch and inspect a serving member's WAL, and return its label. Raises RefusalError and LocalDiskFullError."""
         label = f"wal-of/{serving.name}"
         if label not in self._wals:
             copy = self._copies.directory / label / "member"
@@ -160,7 +173,7 @@ class VolumeInspector:
             with refusing():
                 self._copies.inspect(label)
             self._wals.add(label)
-        return self._copies.shares_wal(name, label)
+        return label
 
     def shares_wal(self, name: str, other: str) -> bool | None:
         return self._copies.shares_wal(name, other)

@@ -1,6 +1,7 @@
 """State what the planned work loses.
 
-Invariant: "None" needs evidence from every volume. Data that is discarded is counted before the run, and listed after it.
+Invariant: "None" needs evidence from every volume, or a majority that keeps its data.
+Data that is discarded is counted before the run, and listed after it.
 """
 
 from __future__ import annotations
@@ -10,10 +11,14 @@ from collections.abc import Iterator, Sequence
 from requorum.audit.journal.records import AssessedLoss
 from requorum.common.consent import LossKind
 from requorum.common.wording import lines
+from requorum.etcd.api.responses import Member
+from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.run.choices import describe_choice
 from requorum.run.loss import Loss
+from requorum.run.outvoted import describe_outvoted, is_outvoted
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.rules.histories import find_newest_membership
 from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Forecast, Inspector, Work
 
 _ALL_IN_VOLUMES = Loss(why_none="The volumes have no write that the new cluster will lack.", is_salvaged=True)
@@ -41,22 +46,43 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
         losses.append(f"Any writes that only {discarded} had are discarded. The files stay on the volumes.")
     for name, data in work.misplaced:
         losses.append(f"{name}: Writes that are only in {data.describe()} are lost.")
-    counts = tuple(dict.fromkeys(_count_losses(survey, work, inspector)))
+    counts = dict(_count_losses(survey, work, inspector))
 
-    unread = [f"the member {member_id:x}" for member_id in work.strangers]
+    why_complete = ""
+    unread = list(map(_name_stranger, work.strangers))
     if not work.rebuild:  # A rebuild keeps this in its marker.
         unread += work.unread
     # A run that neither starts nor changes a member loses nothing, whatever the unread data is.
     if unread and (work.repairs or work.start):
+        if not losses and not work.rebuild and _is_outvoted(survey, work, inspector):
+            why_complete = describe_outvoted(unread)
         losses.append(describe_unread(unread))
     if not losses:
         return _ALL_IN_VOLUMES if work.rebuild else Loss(why_none="A majority of the members has its data.")
     return Loss(
         lines(*losses),
-        counts=counts,
+        counts=tuple(counts),
+        lost_keys=max((loss.lost_keys for loss in counts.values()), default=0),
+        why_complete=why_complete,
         uninspected=tuple(dict.fromkeys([*unread, *work.unread, *recorded.unread])),
         extent="unknown" if recorded.extent == "none" else recorded.extent,
     )
+
+
+def _name_stranger(member_id: int) -> str:
+    return f"the member {member_id:x}"
+
+
+def _is_outvoted(survey: Survey, work: Work, inspector: Inspector) -> bool:
+    """Return whether the members that keep their data have every write of those that were not read."""
+    kept = [survey.replicas[name] for name in work.kept]
+    members = (survey.members if survey.serving else find_newest_membership(inspector.volumes(kept))).members
+    unread: dict[str, Member | None] = {}
+    for name in work.unread:
+        unread[name] = next(filter(survey.replicas[name].is_listed_as, members), None)
+    for member_id in work.strangers:
+        unread[_name_stranger(member_id)] = next((member for member in members if member.id == member_id), None)
+    return is_outvoted(unread, members) and not any(map(inspector.may_have_voted_blank, kept))
 
 
 def describe_unread(names: Sequence[str]) -> str:
@@ -68,8 +94,8 @@ def _list_discarded_by_repair(work: Work) -> list[str]:
     return [*replaced, *work.abandoned]
 
 
-def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[str]:
-    """Yield how many keys each discarded history has that the kept data lacks."""
+def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[tuple[str, KeyLoss]]:
+    """Yield the keys of each discarded history that the kept data lacks, with their description."""
     others = _list_discarded_by_repair(work)
     # A member that already runs has the cluster's present data.
     kept_pods = work.running or work.kept
@@ -93,6 +119,8 @@ def _count_losses(survey: Survey, work: Work, inspector: Inspector) -> Iterator[
         history = survey.replicas[name].fingerprint or name
         if history not in compared and inspector.has_writes(name):
             compared.add(history)
-            yield describe_choice(kept, name, inspector.compare_keys(kept, name))
+            loss = inspector.compare_keys(kept, name)
+            yield describe_choice(kept, name, loss), loss
     for _, data in work.misplaced:
-        yield describe_choice(kept, data.place, inspector.compare_keys(kept, data.label))
+        loss = inspector.compare_keys(kept, data.label)
+        yield describe_choice(kept, data.place, loss), loss

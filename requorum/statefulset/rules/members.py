@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations
+from itertools import permutations
 
 from requorum.common import invocation
 from requorum.common.consent import Consent
@@ -237,11 +237,8 @@ class Choice:
 
 def compare_choices(pods: Iterable[str], inspector: Inspector) -> list[Choice]:
     """Compare each of these pods with the others. Give one pod of each history."""
-    choices = []
-    for first, second in combinations(pods, 2):
-        loss = inspector.compare_keys(first, second)
-        choices += [Choice(first, second, loss), Choice(second, first, loss.reverse())]
-    return sorted(choices, key=lambda choice: (choice.kept, choice.other))
+    # Each direction has its own comparison, because a value that one side has overwritten is lost only with that side.
+    return [Choice(kept, other, inspector.compare_keys(kept, other)) for kept, other in permutations(sorted(pods), 2)]
 
 
 def ask_for_survivor(

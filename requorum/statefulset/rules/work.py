@@ -154,6 +154,9 @@ class Inspector(Protocol):
     def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
         """Compare a volume's WAL with that of a serving member. Raises RefusalError if that cannot be read."""
 
+    def may_have_voted_blank(self, replica: Replica) -> bool:
+        """Return whether a member has voted after losing its data, or its WAL cannot be read. See `has_voted_blank`."""
+
     def is_ahead_of(self, name: str, other: str) -> bool:
         """Return whether a volume is known to have every write of another pod, and later ones."""
 

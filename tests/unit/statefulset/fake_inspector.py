@@ -35,6 +35,7 @@ class FakeInspector:
     """The pods whose WAL contradicts that of the rest, although their databases do not show it."""
     nameless: tuple[bool, ...] = ()
     """The values of readiness with which a pod has no DNS name."""
+    blank_voters: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         self._read: dict[str, Volume] = {}
@@ -68,6 +69,9 @@ class FakeInspector:
     def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
         assert serving.is_serving
         return self.shares_wal(name, serving.name)
+
+    def may_have_voted_blank(self, replica: Replica) -> bool:
+        return replica.name in self.blank_voters
 
     def is_ahead_of(self, name: str, other: str) -> bool:
         return self._read[name].revision > self.contents[other].highest_revision and bool(self._compare(name, other))

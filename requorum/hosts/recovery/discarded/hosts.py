@@ -8,12 +8,14 @@ from pathlib import Path
 
 from requorum.audit.journal.records import BackupVerified
 from requorum.etcd.storage.errors import DataError
+from requorum.hosts.diagnosis.assessment.histories import has_history
+from requorum.hosts.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED
 from requorum.hosts.operations.etcd import aside_directory
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.run import Run
 from requorum.remote import harmless
 from requorum.remote.watch import STALL_SECONDS, watch_read
-from requorum.run.discarded import list_discarded, require_room
+from requorum.run.discarded import find_forced_log, list_discarded, require_room
 from requorum.run.verdict import Verdict
 
 _DATA = "data.tar.gz"
@@ -22,8 +24,13 @@ _WAL = "wal.tar.gz"
 
 def list_discarded_keys(run: Run) -> None:
     """List the keys that only the hosts' discarded data has. Call it after the fetches. Raises only JournalError."""
-    hosts = find_discarding_hosts(run.current_diagnosis, run.inventory)
-    list_discarded(run, sorted(hosts & run.reached.keys()), HostData(run))
+    diagnosis = run.current_diagnosis
+    hosts = find_discarding_hosts(diagnosis, run.inventory)
+    # The voters that a forced start has removed show what it has lost, if their data is here.
+    if diagnosis.stale_members and run.inventory.backup.fetch and find_forced_log(run):
+        hosts.update(name for name in diagnosis.stale_members if name in run.reached and has_history(run.reached[name]))
+    altered = [member.host for member in diagnosis.replaced if member.reason in (DIFFERS, NOT_COMPARED)]
+    list_discarded(run, sorted(hosts & run.reached.keys()), HostData(run), altered)
 
 
 class HostData:

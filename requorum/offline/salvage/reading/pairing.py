@@ -1,6 +1,6 @@
 """Find the keys whose values differ between two sources, in bounded memory.
 
-Two copies of a cluster share most of their records. Both databases are therefore read side by side, in the order of their
+Two copies of a cluster share most of their records. Both are therefore read side by side, in the order of their
 revisions. If the newest record of a key is one that both have, its value is never decoded.
 """
 
@@ -11,6 +11,7 @@ import sqlite3
 from array import array
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import chain
 from typing import NamedTuple
 
 from requorum.common import progress
@@ -18,7 +19,7 @@ from requorum.etcd.storage.backend import find_buckets, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Item, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import leaves, page_at
 from requorum.etcd.storage.mvcc import KeyRange
-from requorum.etcd.storage.protobuf import parse
+from requorum.etcd.storage.protobuf import encode_field, parse
 from requorum.offline.salvage.reading.source import Source
 from requorum.offline.salvage.reading.wal_changes import WalChanges
 
@@ -36,6 +37,7 @@ _PUT_NAME_BYTES = 17
 _DIGEST_BYTES = 16
 _CREATE_REVISION_FIELD = 2
 _VALUE_FIELD = 5
+_LEASE_FIELD = 6
 _Record = tuple[bytes, bytes, int]
 """The revision under which it is stored, its content and its place."""
 _END: _Record = (b"\xff", b"", _NOWHERE)
@@ -77,13 +79,21 @@ class Side:
         self._last_items: list[Item] = []
         self._wal_digests = bytearray()
         self._wal_creations = array("Q")
+        self._wal_revisions = array("Q")
         self.last_shared = b""
-        """The name of the last record that both databases have."""
+        """The name of the last record that both sides have, before any conflict."""
+        self.first_conflict = b""
+        """The first name under which the two sides have different records."""
 
     @property
     def shared_revision(self) -> int:
-        """The revision up to which both databases are known to have one history."""
+        """The revision up to which both sides are known to have one history."""
         return revision_of(self.last_shared)[0] if self.last_shared else 0
+
+    @property
+    def conflict_revision(self) -> int:
+        """The revision by which the two histories are known to have parted; 0 if nothing shows that they have."""
+        return revision_of(self.first_conflict)[0] if self.first_conflict else 0
 
     @property
     def size(self) -> int:
@@ -103,13 +113,22 @@ class Side:
                     yield name, record, place + _HAS_VALUE * (len(name) == _PUT_NAME_BYTES)
                     place += _NEXT_RECORD
 
-    def read_wal(self) -> Iterator[tuple[bytes, int]]:
-        """Yield the key and the place of each change."""
+    def read_wal(self) -> Iterator[_Record]:
+        """Yield each change as the record that etcd would store for it."""
+        position = 0
         for number, change in enumerate(self.wal):
+            is_same_revision = number > 0 and self._wal_revisions[-1] == change.revision
+            position = position + 1 if is_same_revision else 0
+            name = change.revision.to_bytes(8, "big") + b"_" + position.to_bytes(8, "big")
+            place = _IN_WAL + number * _NEXT_RECORD
             record = parse(change.record)
             self._wal_digests += _digest(record.bytes(_VALUE_FIELD))
             self._wal_creations.append(record.number(_CREATE_REVISION_FIELD))
-            yield change.key, _IN_WAL + number * _NEXT_RECORD + _HAS_VALUE * bool(change.record)
+            self._wal_revisions.append(change.revision)
+            if change.record:
+                yield name, _without_defaults(change.record), place + _HAS_VALUE
+            else:
+                yield name + b"t", encode_field(1, change.key), place
 
     def value_at(self, place: int) -> bytes:
         """Return the value of a record in the database."""
@@ -120,12 +139,22 @@ class Side:
             return parse(self._record_at(place)).number(_CREATE_REVISION_FIELD)
         return self._wal_creations[(place - _IN_WAL) // _NEXT_RECORD]
 
+    def revision_at(self, place: int) -> int:
+        """Return the revision of a record; 0 if the side has only a WAL."""
+        if place >= _IN_WAL:
+            return self._wal_revisions[(place - _IN_WAL) // _NEXT_RECORD]
+        _, name, _ = self._item_at(place)
+        return revision_of(name)[0]
+
     def _record_at(self, place: int) -> bytes:
+        _, _, record = self._item_at(place)
+        return record
+
+    def _item_at(self, place: int) -> Item:
         leaf, rest = divmod(place, _NEXT_LEAF)
         if self._pages[leaf] != self._last_page and self.source.image and self._meta:
             self._load(page_at(self.source.image, self._meta, self._pages[leaf]))
-        _, _, record = self._last_items[rest // _NEXT_RECORD]
-        return record
+        return self._last_items[rest // _NEXT_RECORD]
 
     def digest_at(self, place: int) -> bytes:
         if place < _IN_WAL:
@@ -138,6 +167,13 @@ class Side:
         self._last_page = leaf.id
         self._last_items = leaf.items()
         return self._last_items
+
+
+def _without_defaults(record: bytes) -> bytes:
+    """Return a record as etcd encodes it, without an empty value or a lease of 0."""
+    message = parse(record)
+    fields = ((tag, message.bytes(tag) or message.number(tag)) for tag in range(1, _LEASE_FIELD + 1))
+    return b"".join(encode_field(tag, value) for tag, value in fields if value)
 
 
 def _digest(value: bytes) -> bytes:
@@ -156,8 +192,6 @@ def find_differences(old: Side, new: Side) -> Iterator[Difference]:
         with closing(sqlite3.connect("")) as sql:  # SQLite unlinks this file as soon as it has opened it.
             sql.executescript("PRAGMA journal_mode = OFF; CREATE TABLE records (key, old, new)")
             sql.executemany("INSERT INTO records VALUES (?, ?, ?)", _pair_records(old, new))
-            sql.executemany(f"INSERT INTO records VALUES (?, ?, {_NOWHERE})", old.read_wal())
-            sql.executemany(f"INSERT INTO records VALUES (?, {_NOWHERE}, ?)", new.read_wal())
             with progress.task("Compare the keys", unit="keys") as task:
                 newest = sql.execute("SELECT key, max(old), max(new) FROM records GROUP BY key ORDER BY key")
                 for key, old_place, new_place in newest:
@@ -174,14 +208,18 @@ def find_differences(old: Side, new: Side) -> Iterator[Difference]:
 def _pair_records(old: Side, new: Side) -> Iterator[tuple[bytes, int, int]]:
     """Yield the key of each record, with its place on both sides."""
     with progress.task("Find the keys", total=old.size + new.size) as task:
-        old_records = old.read_database(task)
-        new_records = new.read_database(task)
+        old_records = chain(old.read_database(task), old.read_wal())
+        new_records = chain(new.read_database(task), new.read_wal())
         old_name, old_record, old_place = next(old_records, _END)
         new_name, new_record, new_place = next(new_records, _END)
         while min(old_name, new_name) != _END[0]:
-            if old_name == new_name and old_record == new_record:
+            is_shared = old_name == new_name and old_record == new_record
+            if not (is_shared or old.first_conflict) and _is_conflict(old_name, new_name):
+                old.first_conflict = new.first_conflict = old_name
+            if is_shared:
                 row = user_key(old_record), old_place | _IS_SHARED, new_place | _IS_SHARED
-                old.last_shared = new.last_shared = old_name
+                if not old.first_conflict:  # After that, two histories can have an equal record only by chance.
+                    old.last_shared = new.last_shared = old_name
                 old_name, old_record, old_place = next(old_records, _END)
                 new_name, new_record, new_place = next(new_records, _END)
             elif old_name <= new_name:
@@ -193,6 +231,12 @@ def _pair_records(old: Side, new: Side) -> Iterator[tuple[bytes, int, int]]:
             key = row[0]
             if key and key.startswith(old.prefix):  # No client sees the empty key, which a bump leaves.
                 yield row
+
+
+def _is_conflict(old_name: bytes, new_name: bytes) -> bool:
+    """Return whether two different records have one revision. etcd may order the deletions of a lease's keys in any way."""
+    has_put = _PUT_NAME_BYTES in (len(old_name), len(new_name))
+    return has_put and old_name[:_PUT_NAME_BYTES] == new_name[:_PUT_NAME_BYTES]
 
 
 def _judge(old: Side, old_place: int, new: Side, new_place: int) -> str:

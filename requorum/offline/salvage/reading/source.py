@@ -53,6 +53,8 @@ class Source:
     notes: list[str] = field(default_factory=list)
     uncertain: dict[bytes, str] = field(default_factory=dict)
     """The reason for each key whose value or absence is in doubt."""
+    member: Inspection | None = None
+    """The files that were read, if they are a single copy."""
 
     def list_uncertain(self, keys: KeyRange) -> list[bytes]:
         return sorted(key for key in self.uncertain if key in keys)
@@ -84,6 +86,7 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
             commit=commit,
             damage=describe_unopened(inputs),
             notes=[*choice.left_out, *choice.notes],
+            member=newest if len(found) == 1 else None,
         )
         for other in history.left_out:
             source.notes += other.source.notes

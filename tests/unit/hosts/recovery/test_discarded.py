@@ -174,12 +174,11 @@ def test_the_writes_of_a_wal_without_its_database_are_listed(run: Run, tmp_path:
     assert "has 1 key that the kept data lacks" in note.text
 
 
-def test_one_comparison_gives_the_cost_of_both_choices(tmp_path: Path) -> None:
+def test_a_comparison_counts_the_keys_of_both_sides(tmp_path: Path) -> None:
     kept = database(tmp_path / "kept.db", KEPT)
     old = database(tmp_path / "old.db", OLD)
     loss = measure_loss(kept, old)
     assert (loss.kept_count, loss.discarded_count, loss.only_discarded.count) == (3, 4, 2)
-    assert loss.reverse() == measure_loss(old, kept)
     assert "does not exist" in measure_loss(kept, tmp_path / "missing").doubt
 
 
