@@ -167,7 +167,7 @@ class FakeCluster(ABC):
         return result
 
     def verify_stated_loss(self, run: BaseRun, plan: Plan | None) -> None:
-        """Fail if a plan says "None" without having read every member, or although it gives up a write."""
+        """Fail if a plan says "None" without a majority that keeps its data, or although it gives up a write."""
         diagnosis = run.current_diagnosis
         loss = diagnosis.possible_loss.assess(NAMES)
         if plan is None:
@@ -179,8 +179,11 @@ class FakeCluster(ABC):
         for name, member in zip(NAMES, self.situation.members, strict=True):
             if member.state is State.UNREACHABLE:
                 assert name in loss.unread, loss
-                assert loss.extent != "none", loss
-            elif member.data and loss.extent == "none":
+                if loss.extent == "none":
+                    others = [other for other in self.situation.members if other is not member]
+                    assert [bool(other.data and not other.data.damaged) for other in others] == [True, True], loss
+                    assert not plan.rebuilds, loss
+            if member.data and loss.extent == "none":
                 assert plan.revision >= member.data.revision(), loss
 
     @contextmanager
