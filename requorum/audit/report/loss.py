@@ -16,7 +16,6 @@ from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
 from requorum.common.text import plural
 from requorum.common.wording import lines
-from requorum.etcd.storage.membership import has_quorum_without
 
 _LABEL = "Data loss"
 _HEADLINES: dict[LossExtent, str] = {
@@ -113,7 +112,8 @@ def _settle(loss: AssessedLoss, lists: Sequence[KeysDiscarded]) -> AssessedLoss:
         if set(record.voters) & set(forced.voters):
             read.update(record.voters)
             hosts += record.hosts
-    if not hosts or has_quorum_without(set(forced.voters), read):
+    is_rest_a_quorum = len(set(forced.voters) - read) > len(forced.voters) // 2
+    if not hosts or is_rest_a_quorum:
         return loss
     unread = tuple(name for name in loss.unread if name not in hosts)
     return AssessedLoss("none", read=_unite([loss.read, hosts]), unread=unread)

@@ -283,7 +283,7 @@ def test_a_later_run_keeps_the_counts(tmp_path: Path) -> None:
     assert (summary["loss"]["extent"], summary["loss"]["counts"]["deleted_keys"]) == ("some", 20)
 
 
-FORCED = replace(UNREAD, forced=ForcedLog(7, 2, 100, 50, voters=(1, 2, 3, 4, 5), read=(1,)))
+FORCED = replace(UNREAD, forced=ForcedLog(2**64 - 1, 2, 100, 50, voters=(1, 2, 3, 4, 5), read=(1,)))
 
 
 @pytest.mark.parametrize(
