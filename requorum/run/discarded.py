@@ -133,7 +133,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source
                     first[sign].append(text[:_NAME_LENGTH] + "…" * (len(text) > _NAME_LENGTH))
             auth_loss = sides.compare_users()
             doubt = _describe_doubt(sides, auth_loss)
-            voters = (sides.voter,) if sides.voter and not doubt else ()
+            voters = (sides.voter,) if sides.is_conclusive and not doubt else ()
         users = _escape_names(auth_loss.users if auth_loss else ())
         roles = _escape_names(auth_loss.roles if auth_loss else ())
         for kind, differing in (("Users", users), ("Roles", roles)):

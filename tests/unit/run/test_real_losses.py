@@ -146,6 +146,8 @@ def forced_at(path: Path, moment: str) -> ForcedLog:
         ("current", Data("current"), True, 0),
         ("current", Data("behind"), True, 0),
         ("behind", Data("current"), True, 5),
+        ("current", Data("with-lease"), False, 0),
+        ("other-history", Data("with-v2"), False, 0),
         ("current", Data("other-history"), False, 3),
         ("current", Data("unwritten"), False, 0),
         ("current", Data("with-learner"), False, 0),

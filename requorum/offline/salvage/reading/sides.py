@@ -23,6 +23,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.keyless import UNWRITTEN, AuthLoss, Keyless, find_auth_loss, read_keyless
 from requorum.etcd.storage.membership import voter_ids_of
+from requorum.etcd.storage.requests import V2, Auth, Grant, Request, is_write, read_request
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.reading.pairing import Difference, Side, find_differences
 from requorum.offline.salvage.reading.source import Source, open_remains, open_source
@@ -94,7 +95,7 @@ class Sides:
         if self.voter and self._forced and member:
             # By Raft's order, the survivor had every entry of this WAL that can have been committed.
             return member.last <= (self._forced.term, self._forced.index)
-        return not self.kept.shared_revision and _is_bare_control_plane(self.discarded.source)
+        return _is_bare_control_plane(self.discarded.source)
 
     @cached_property
     def voter(self) -> int:
@@ -117,6 +118,21 @@ class Sides:
         if has_later_change or _is_forced(source) or voter_ids_of(member.members) != set(forced.voters):
             return 0  # Other voters may have formed a quorum without it.
         return member.member_id
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether the differences show everything that `voter` has beyond the survivor's WAL. Raises DataError."""
+        member = self.discarded.source.member
+        if not self.voter or self._forced is None or member is None:
+            return False
+        if self._has_no_own_write:
+            return True
+        end = (self._forced.term, self._forced.index)
+        wal = member.stretches[-1]
+        if (wal.term_at(wal.first), wal.first) > end:
+            return False  # Some of its later entries have been purged.
+        later = (entry for entry in wal if (entry.term, entry.index) > end and not entry.type)
+        return not any(_is_unlisted_write(read_request(entry.data)) for entry in later)
 
     def _is_deleted(self, difference: Difference) -> bool:
         """Return whether the discarded data has deleted a key that only the kept data has."""
@@ -164,6 +180,14 @@ class Sides:
         if wal.last_revision > wal.committed_revision and not self._is_presumed_kept:
             return "--rev", str(wal.last_revision)
         return ()
+
+
+def _is_unlisted_write(request: Request) -> bool:
+    """Return whether a request writes something that a list may not show: a v2 key, a lease or a password."""
+    if isinstance(request, V2):
+        # etcd keeps its members under /0/, and clients' keys elsewhere.
+        return request.method in ("PUT", "POST", "DELETE") and not request.path.startswith("/0/")
+    return isinstance(request, Auth | Grant) and is_write(request)
 
 
 def _is_forced(source: Source) -> bool:
