@@ -12,6 +12,7 @@ from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Fork, Writes
 from requorum.hosts.diagnosis.assessment.excess import (
     ask_about_excess,
+    describe_excess,
     find_excess,
     find_kept,
     find_undecided,
@@ -282,3 +283,10 @@ def test_writes_are_given_up_only_by_a_decision_about_them(declared, begun, is_g
 def test_damaged_data_has_more_only_if_the_other_has_not_continued_without_it(member, other, has_more, has_continued):
     assert has_more_writes(member, other) is has_more
     assert has_continued_without(other, member) is has_continued
+
+
+@pytest.mark.parametrize(("revision", "texts"), [(60, 1), (70, 2)])
+def test_members_with_the_same_writes_share_one_statement_of_loss(revision, texts):
+    described = describe_excess(excess_of(healthy(0), damaged(60, n=1), damaged(revision, n=2)))
+    assert len(described) == texts
+    assert all(host in " ".join(described) for host in names(1, 2))

@@ -199,7 +199,7 @@ def readable_writes_are_counted_before_they_are_given_up(world: World) -> Violat
                 yield plan, f"the number of writes that {name_of(host)} loses, {len(dropped)}, is not shown"
 
 
-def no_loss_is_stated_only_with_evidence_from_every_host(world: World) -> Violations:
+def no_loss_is_stated_only_if_every_write_is_kept(world: World) -> Violations:
     for plan in plans(world):
         if not plan.loss.startswith("None"):
             continue
@@ -207,8 +207,8 @@ def no_loss_is_stated_only_with_evidence_from_every_host(world: World) -> Violat
         if is_original(world) and any(host.has_usable_data and host.kind != "bootstrapped" for host in world.reached):
             writes |= world.acknowledged
         if any(host.is_listed and not host.is_reached for host in world.hosts):
-            yield plan, "no loss is stated, although a host was not read"
-        elif not writes <= kept_writes(world, plan):
+            writes |= world.acknowledged  # The unread host may have all of them, whatever the others have become.
+        if not writes <= kept_writes(world, plan):
             yield plan, "no loss is stated, but writes are lost"
 
 
@@ -266,7 +266,7 @@ PROPERTIES = (
     no_write_is_dropped_without_a_flag,
     the_printed_command_keeps_readable_writes,
     readable_writes_are_counted_before_they_are_given_up,
-    no_loss_is_stated_only_with_evidence_from_every_host,
+    no_loss_is_stated_only_if_every_write_is_kept,
     members_that_stay_have_one_history,
     nothing_is_forced_next_to_another_quorum,
     an_unrelated_cluster_is_touched_only_if_named,

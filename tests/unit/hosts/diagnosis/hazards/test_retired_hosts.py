@@ -10,17 +10,19 @@ from requorum.common.decisions import Decisions
 from requorum.hosts.diagnosis.assessment.means import REPLACE, Means
 from requorum.hosts.diagnosis.hazards.retired_hosts import find_retired_hosts_ahead, list_leftovers
 from requorum.hosts.diagnosis.preflight.stopped import START
+from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.inventory.decisions import with_decisions
+from requorum.run.loss import Loss
 from tests.unit.builders import CLUSTER, data, emptied, healthy, inventory, leaderless, name, stopped, survey
 from tests.unit.hosts.diagnosis.hazards.nearby_copies import BAK, wal_data
 from tests.unit.hosts.diagnosis.rivals import blank
 
 
-def with_retired_host(cluster=CLUSTER, writes=7):
-    copy = NearbyData("/old/member", data(1, revision=57, cluster=cluster), extra=ExtraWrites(writes))
+def with_retired_host(cluster=CLUSTER, writes=7, **keys):
+    copy = NearbyData("/old/member", data(1, revision=57, cluster=cluster), extra=ExtraWrites(writes, **keys))
     return survey(stopped(0), HostWithoutMember(name(1), "no unit", "", folders=(copy.folder,), left_behind=(copy,)))
 
 
@@ -41,6 +43,12 @@ def test_the_offered_salvage_accepts_that_it_has_only_one_wal():
     [salvage] = [line for line in problem.remedy.splitlines() if " salvage COPY " in line]
     assert salvage.endswith("--accept-loss")
     assert not problem.decisions
+
+
+def test_the_keys_that_are_given_up_are_counted():
+    loss = with_missing_evidence(Loss("Kept.", why_complete="Why."), with_retired_host(keys=("a", "b"), more_keys=3))
+    assessed = loss.assess(())
+    assert (assessed.extent, assessed.expected_keys) == ("some", 5)
 
 
 def test_a_snapshot_that_has_the_writes_loses_none_of_them():
