@@ -8,6 +8,7 @@ import posixpath
 import re
 import time
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
 from cryptography import x509
@@ -22,14 +23,16 @@ from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.tls.clocks import ClockOffset
 from requorum.inventory import Inventory
 from requorum.k3s.settings import Settings, SettingsError, Token, read_settings
+from requorum.offline.logs import contact
 from requorum.offline.logs.causes import LoggedCause
+from requorum.offline.logs.contact import Event
 from requorum.offline.logs.errors import CRASH_LINES, LAUNCHER_FATAL, parse_crash, parse_exit_causes
 from requorum.offline.salvage.inspection.member import Inspection
 from requorum.plugin.output.layout import grouped
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.answers import describe_read
 from requorum.remote.probes import ports
-from requorum.remote.probes.pod_log import POD_LOG
+from requorum.remote.probes.pod_log import LOG_MATCHES, POD_LOG
 from requorum.run.performance.facts import parse_election_timeout
 from requorum.run.unknown import Needed, NeededFactError, UnreachableHost, as_unreachable
 
@@ -53,7 +56,7 @@ _UNASKED = Api(None, None, linear=False, error="")
 def server_command(function: str, *arguments: str) -> str:
     """Return the command that runs a function of server.sh."""
     heading = f"#: {function.replace('_', ' ')}"
-    functions = shell_script("remote/probes/unmounted.sh") + POD_LOG + shell_script("k3s/server.sh")
+    functions = shell_script("remote/probes/unmounted.sh") + POD_LOG + LOG_MATCHES + shell_script("k3s/server.sh")
     return f"{heading}\n{functions}{call(function, *arguments)}"
 
 
@@ -103,6 +106,8 @@ class Server:
     """What its last fatal error points to."""
     clock_offset: float = field(default=0.0, compare=False)
     """How many seconds its clock is certain to be ahead of the control node's."""
+    contact: tuple[Event, ...] = field(default=(), compare=False)
+    """What its log shows of etcd's contact with its peers, by its own clock. It is read only if no server serves."""
 
     @property
     def has_data(self) -> bool:
@@ -187,8 +192,14 @@ def survey_servers(remotes: Mapping[str, Remote], inventory: Inventory) -> Surve
         time.sleep(1)
         # All servers are read again, because the one that starts may give the others their quorum.
         outcomes |= read_each(servers, attempt)
+    leaderless = [] if any(server.is_serving for server in servers.values()) else list(servers)
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        contacts = pool.submit(read_each, leaderless, lambda name: _read_contact(remotes[name], servers[name].settings))
+        completed = read_each(servers, lambda name: _complete(remotes[name], servers[name], list(servers.values())))
+    for name, events in contacts.result().items():
+        completed[name] = replace(completed[name], contact=events)
     return Survey(
-        servers=read_each(servers, lambda name: _complete(remotes[name], servers[name], list(servers.values()))),
+        servers=completed,
         unreachable={name: host for name, host in outcomes.items() if isinstance(host, UnreachableHost)},
         unknown={name: reason for name, reason in outcomes.items() if isinstance(reason, str)},
     )
@@ -371,6 +382,18 @@ def _with_crash(remote: Remote, server: Server) -> Server:
         crash = parse_crash(etcd_log) or crash
         causes = tuple(dict.fromkeys((*parse_exit_causes(etcd_log), *causes)))
     return replace(server, crash=crash, logged_causes=causes)
+
+
+def _read_contact(remote: Remote, settings: Settings) -> tuple[Event, ...]:
+    """Return what a server's log shows of etcd's contact with its peers; nothing if it cannot be read."""
+    log = ("file", settings.log_file) if settings.log_file else ("unit", settings.unit)
+    if settings.distribution.has_etcd_pod:
+        log = ("pod", "")
+    command = server_command("find_contact", contact.LINES, contact.FREQUENT_LINES, *log)
+    try:
+        return contact.parse_contact(remote.run(command, seconds=15).stdout)
+    except RemoteError:
+        return ()
 
 
 def probe_peers(remotes: Mapping[str, Remote], urls: Sequence[str]) -> dict[str, tuple[str, ...]]:

@@ -25,6 +25,7 @@ from requorum.k3s.work import Salvage
 from requorum.offline.backups.snapshot_file import SnapshotError, read_file
 from requorum.offline.salvage.advice import PathAdvice, find_unused_output
 from requorum.offline.salvage.choice import Choice
+from requorum.offline.salvage.findings import lacks_only_voters
 from requorum.offline.salvage.inputs import open_inputs
 from requorum.offline.salvage.inspection.histories import Histories, History, has_known_writes
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input
@@ -169,4 +170,5 @@ def predict_salvage(copies: Copies, newest: Copy, *, bumps: bool) -> Salvage:
         remarks.append(f"{writes} To keep them, this machine needs etcd {release or '3'}, and PATH has no `etcd`.")
     if newest.path and newest.path == newest.server.snapshot:  # No WAL continues this snapshot.
         losses += (f"Every write after {newest.label} was taken is lost.",)
-    return Salvage(tuple(arguments), output, chosen.revision, tuple(remarks), lines(*losses, *choice.left_out))
+    losses += tuple(choice.left_out)
+    return Salvage(tuple(arguments), output, chosen.revision, tuple(remarks), lines(*losses), lacks_only_voters(losses))

@@ -27,6 +27,7 @@ from requorum.k3s import findings, restoring
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey, name_node, read_token_digests
 from requorum.k3s.histories import Kept, choose_data, plan_command
+from requorum.k3s.missing_writes import find_missing
 from requorum.k3s.restoring import Given
 from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
@@ -479,6 +480,10 @@ class Judge:
             salvage=salvage,
         )
         loss = Loss(salvage.loss) or Loss(why_none="The servers' files have every acknowledged write.")
+        if salvage.lacks_only_voters and not newest.path:  # A copy in another directory may be an old one.
+            voting = [member for member in self._members if not member.is_learner]
+            voters = {member.id: self._find_host(member) or member_name(member) for member in voting}
+            loss = loss.with_missing(find_missing(newest, voters, self.survey))
         meaning = ""
         has_failed_servers = bool(self._faults or self.survey.unreachable)
         # The verdict's usual wording says that quorum is lost. That does not fit a restore which newer data, an alarm

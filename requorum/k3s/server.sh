@@ -219,3 +219,14 @@ find_crash() {
         tail -n 60 |
         cut -c 1-800
 }
+
+# Print the lines about etcd's elections, connections and stops. The arguments are those of
+# `select_newest`, and then the log as for `find_crash`.
+find_contact() {
+    local pattern=$1 frequent=$2 kind=$3 name=$4
+    case $kind in
+        unit) timeout 3 journalctl -u "$name" -r -n 50000 --no-pager --all -o short-iso ;;
+        file) file_log "$name" 50000 | tac ;;
+        pod) pod_log 50000 | tac ;;
+    esac 2>/dev/null | select_newest "$pattern" "$frequent"
+}

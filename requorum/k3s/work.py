@@ -21,6 +21,8 @@ class Salvage:
     remarks: tuple[str, ...] = ()
     loss: str = ""
     """What the snapshot may lack."""
+    lacks_only_voters: bool = False
+    """It has everything in the servers' WALs. Only what other voters had is in doubt."""
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent, LossPeriod
+from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent, LossPeriod, RunOutline
 from requorum.common.wording import lines
 
 
@@ -79,25 +79,50 @@ class Loss:
     lost_keys: int = 0
     """How many keys those writes concern, if that is known. It may change while clients write."""
     missing: MissingWrites | None = None
-    """It stands in place of `Unread.UNKNOWN`, which then only gives the line that a plan records."""
+    """It stands in place of `Unread.UNKNOWN`, or of a salvage's `known`. Those then only give the lines of a plan."""
+    is_forced_again: bool = False
+    """An interrupted forced start is repeated. It has already dropped the voters whose writes are in doubt."""
+    recalled: str = ""
+    """What the run that passed the point of no return has stated. It stands in place of a restated loss."""
 
     def with_missing(self, missing: MissingWrites) -> Loss:
         """Return this loss with what the service logs show of the writes that no data has."""
-        if missing.is_none and self.extent == "none":
+        if missing.is_none and (self.extent == "none" or self.unread is None):
             return replace(self, missing=missing, why_complete=missing.evidence)
         return replace(self, missing=missing)
+
+    def recall(self, earlier: Sequence[RunOutline]) -> Loss:
+        """Return this loss with the answer of a recovery's earlier runs, whose evidence may be gone by now."""
+        for run in reversed(earlier):
+            first = run.assessed_loss
+            if first is None or first.is_restated or not run.forces or not (first.period or first.extent == "none"):
+                continue
+            if self._is_restated() and run.no_return:
+                return replace(self, recalled=run.loss)
+            # Nothing is forced yet. The period still holds if the same WAL is to be kept.
+            is_same_wal = first.forced is not None and replace(first.forced, is_only_doubt=False) == self.forced
+            if is_same_wal and first.period and self.missing and not self.why_complete:
+                return replace(self, missing=MissingWrites(first.period.evidence, first.period))
+        return self
 
     @property
     def untimed(self) -> str:
         """The text without the period, whose times vary a little from one survey to the next."""
-        return str(replace(self, missing=None))
+        return str(replace(self, missing=None, recalled=""))
 
     def _as_complete(self) -> Loss | None:
         """Return this loss without its doubt about unread data; None unless `why_complete` removes that doubt."""
         if not self.why_complete or self.earlier or self._loses_replaced_writes():
             return None
         return replace(
-            self, known="", unread=None, notes="", uninspected=(), why_none=self.why_complete, why_complete=""
+            self,
+            known="",
+            unread=None,
+            notes="",
+            uninspected=(),
+            why_none=self.why_complete,
+            why_complete="",
+            missing=None,
         )
 
     def assess(self, members: Sequence[str]) -> AssessedLoss | None:
@@ -107,7 +132,12 @@ class Loss:
         complete = self._as_complete()
         if complete and (assessed := complete.assess(members)):
             read = tuple(name for name in members if name not in self.uninspected)
-            return replace(assessed, read=read, unread=self.uninspected, is_from_all_files=self.unread is not None)
+            return replace(
+                assessed,
+                read=read,
+                unread=self.uninspected,
+                is_from_all_files=self.unread is not None or self.missing is not None,
+            )
         uncounted = replace(self, given_up=(), counts=(), has_replaced_writes=self._loses_replaced_writes())
         has_unread_writes = (
             self.unread is Unread.UNKNOWN or self.is_past_unknown or bool(self.earlier or self.uninspected)
@@ -136,7 +166,9 @@ class Loss:
 
     def _is_restated(self) -> bool:
         """Return whether it only says that some data is unread. A resumed run no longer sees whose members those were."""
-        rest = replace(self, uninspected=())
+        if self.is_forced_again:
+            return replace(self, unread=Unread.ALL_READ, uninspected=())._find_extent() == "none"
+        rest = replace(self, uninspected=(), recalled="")
         return rest == SINCE_FORCED or (rest == NO_LOSS and bool(self.uninspected))
 
     def _assess_forced(self) -> ForcedLog | None:
@@ -171,7 +203,7 @@ class Loss:
         return bool(str(self))
 
     def __str__(self) -> str:
-        return (self._as_complete() or self)._describe(with_answer=True)
+        return self.recalled or (self._as_complete() or self)._describe(with_answer=True)
 
     def _describe(self, *, with_answer: bool) -> str:
         """Return the text. A report has its own headline, and does without the answer "None" or "Unknown"."""
@@ -196,7 +228,7 @@ class Loss:
     def _describe_kept_history(self, *, with_answer: bool) -> str:
         # `why_none` speaks only for the members that stay, so it does not apply if the replaced ones have more.
         if not self.why_none or self._loses_replaced_writes():
-            if self.missing and self.unread is Unread.UNKNOWN:
+            if self.missing:
                 return self._describe_missing(self.missing, with_answer=with_answer)
             unread = self.unread.value if self.unread else ""
             text = lines(self.known, unread, self.notes, *self.counts)
@@ -208,15 +240,16 @@ class Loss:
         return f"None. {self.why_none}" if with_answer else self.why_none
 
     def _describe_missing(self, missing: MissingWrites, *, with_answer: bool) -> str:
+        is_salvage = self.unread is None
         if missing.period is not None:
             is_headline = self._find_period() is not None and self._find_extent() == "unknown"
             answer = f"{missing.period.headline}." if with_answer or not is_headline else ""
         elif missing.is_none:
             answer = ""  # Something else is lost.
         else:
-            answer = "Any write that reached only the lost members is lost."
+            answer = self.known if is_salvage else "Any write that reached only the lost members is lost."
             answer = f"Unknown. {answer}" if with_answer and self.extent != "some" else answer
-        known = "" if self.extent == "none" else self.known
+        known = "" if is_salvage or self.extent == "none" else self.known
         return lines(f"{answer} {missing.evidence}".strip(), known, self.notes, *self.counts)
 
     def _is_kept_history_whole(self) -> bool:

@@ -9,8 +9,9 @@ term, or the leader of the survivor's last term while the survivor lagged as a f
 
 1. If the survivor led its last term, only a later leader matters. Each of its quorums includes a member that has logged
    its election, provided that too few voters for a quorum lack a complete log. Without such a leader nothing is missing.
-2. Otherwise the period begins when the survivor lost contact, if its log shows a clean break.
-3. A member that was frozen or lagging notices the break too late. The period then begins when its leader lost it,
+2. Otherwise the period begins at the time in the last committed entry. Only Kubernetes's leases have one.
+3. Without that, it begins when the survivor lost contact, if its log shows a clean break.
+4. A member that was frozen or lagging notices the break too late. The period then begins when its leader lost it,
    or else at the last line that shows it working.
 
 The period ends when the last of the other members had stopped, if all of their logs show that.
@@ -30,6 +31,7 @@ from requorum.etcd.storage.membership import quorum_of
 from requorum.etcd.versions import numbers_of
 from requorum.offline.logs.contact import STREAM_TIMEOUT_SECONDS, Event, Kind
 from requorum.run.loss import MissingWrites
+from requorum.run.performance.facts import DEFAULT_ELECTION_SECONDS
 
 CALM_SECONDS = 30
 """How long a member needs after an irregular line before it is taken to be up to date again."""
@@ -37,6 +39,8 @@ LONG_SECONDS = 600
 """A period of this length is stated with its length and its date."""
 _STOP_SECONDS = 2
 """Covers the rounding of a log's times, and what etcd does after its last line."""
+
+BLANK_VOTER = MissingWrites("A member without its data has helped to elect a leader, which may have lagged.")
 
 _STARTS = (Kind.BOOTSTRAPPED, Kind.RESTARTED)
 _BREAKS = (Kind.LOST_LEADER, Kind.ELECTED, Kind.STOPPING, Kind.ENDED, *_STARTS)
@@ -63,8 +67,10 @@ class Survivor:
     last_term: int
     """The term of the last entry in its WAL."""
     version: str
-    election_seconds: float = 1.0
-    """Its election timeout."""
+    election_seconds: float | None = None
+    """Its election timeout; None for the default."""
+    renewed_at: float | None = None
+    """The time in the last of Kubernetes's leases that its WAL has committed."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +91,9 @@ def find_missing_writes(
     """
     name = survivor.voter.name
     contact = _LastContact.find(survivor)
+    renewal = _find_renewal(survivor, contact, now)
+    if contact is None and renewal is not None:
+        return MissingWrites(renewal.evidence, _make_period(renewal, None, now))
     if contact is None:
         return MissingWrites(f"The service log of {name} does not show when it last had a leader.")
     if emptied := _find_blank_voter(contact, others):
@@ -93,7 +102,7 @@ def find_missing_writes(
     start = _find_later_leader(contact, others) if contact.has_led and has_all_voters else None
     if start is not None and start.at == math.inf:
         return MissingWrites(start.evidence, is_none=True)
-    start = start or _find_break(contact, others)
+    start = start or renewal or _find_break(contact, others)
     if start is None:
         return MissingWrites(f"The service log of {name} does not show until when it kept up with its leader.")
     period = _make_period(start, _find_end(contact, others) if has_all_voters else None, now)
@@ -173,6 +182,14 @@ class _LastContact:
     def _is_up_to_date(self, event: Event) -> bool:
         is_own_election = event.kind is Kind.ELECTED and event.member == self.survivor.voter.member_id
         return is_own_election or event.kind is Kind.PUBLISHED
+
+
+def _find_renewal(survivor: Survivor, contact: _LastContact | None, now: float) -> _Start | None:
+    """Return when the last lease was renewed; None if there is none, or if its writer's clock is evidently ahead."""
+    latest = contact.end.at + 1 if contact and contact.end else now
+    if survivor.renewed_at is None or not 0 < survivor.renewed_at <= latest:
+        return None
+    return _Start(survivor.renewed_at - 1, f"The newest Kubernetes lease on {survivor.voter.name} was renewed then.")
 
 
 def _find_blank_voter(contact: _LastContact, others: Sequence[Voter]) -> str:
@@ -328,7 +345,7 @@ def _is_clean(contact: _LastContact, end: Event, recent: Sequence[Event]) -> boo
 def _time_clean_break(contact: _LastContact, end: Event, recent: Sequence[Event]) -> _Start:
     name = contact.survivor.voter.name
     # A member notices within two election timeouts. A shorter freeze than a stream's timeout leaves no trace.
-    at = end.at - 2 * contact.survivor.election_seconds
+    at = end.at - 2 * (contact.survivor.election_seconds or DEFAULT_ELECTION_SECONDS)
     if not contact.has_led:
         lost = [event.at for event in recent if event.kind in _LINK_FAILURES and event.member == contact.leader]
         at = min(at, min(lost, default=end.at) - STREAM_TIMEOUT_SECONDS)

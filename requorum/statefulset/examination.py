@@ -30,6 +30,7 @@ from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
 from requorum.statefulset.rules.causes import find_pod_cause
 from requorum.statefulset.rules.clocks import check_clocks
 from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
+from requorum.statefulset.rules.missing_writes import add_missing_writes
 from requorum.statefulset.rules.traps import find_unknown_settings
 from requorum.statefulset.rules.work import Work
 from requorum.statefulset.run import StatefulSetRun
@@ -121,8 +122,16 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
         diagnosis = diagnosis.with_plan(BumpPlan(bump)).refused(bump.problems)
     elif work.rebuild and work.rebuild.restored and work.rebuild.restored.bump:
         diagnosis = diagnosis.with_plan(BumpPlan(Bump(work.rebuild.restored.bump)))
+    offsets = {}
     if (work.forecast or work.replacements) and not survey.marker:
-        diagnosis = diagnosis.refused(check_clocks(inspector.clocks(work.final_members)))
+        offsets = inspector.clocks(work.final_members)
+        diagnosis = diagnosis.refused(check_clocks(offsets))
+    sources = work.rebuild.sources if work.rebuild and work.forecast else ()
+    idle = [survey.replicas[name] for name in sources if not survey.replicas[name].is_serving]
+    has_blank_voter = any(inspector.may_have_voted_blank(pod) for pod in idle if run.volumes[pod.name].wal_end)
+    diagnosis = add_missing_writes(
+        diagnosis, survey, run.volumes, offsets, time.time(), has_blank_voter=has_blank_voter
+    )
     for name in work.start:
         diagnosis = diagnosis.refused(check_start_script(run.session.temporary, survey.workload, survey.replicas[name]))
     for name in work.replaced:

@@ -55,7 +55,7 @@ def render_page(report: Report, *, is_sealed: bool = True) -> str:
         report=report,
         recovery=recovery,
         facts=key_facts(report, recovery, is_outage_stated=is_outage_stated),
-        timeline=timeline_of(report, recovery),
+        timeline=timeline_of(report, recovery, account.loss.total.period if account.loss else None),
         account=account,
         conclusion=account.conclusion,
         is_sealed=is_sealed,

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from itertools import groupby, pairwise
 
-from requorum.audit.journal.records import Action, RunOutline
+from requorum.audit.journal.records import Action, LossPeriod, RunOutline
 from requorum.audit.report.model import Report
 from requorum.audit.report.outline import MEANINGS, function_of
 from requorum.audit.report.recovery import Recovery, found_quorum
 from requorum.audit.report.terms import describe_host
-from requorum.common.times import duration, parse_time
+from requorum.common.times import clock, duration, parse_time
 
 IDLE_SECONDS = 90.0
 """A longer period without activity is cut."""
@@ -42,6 +42,7 @@ STATES = {
     "no-writes": "no writes",
     "paused": "writes paused",
     "estimated": "no writes (estimated)",
+    "missing": "writes may be missing",
 }
 """The name of each state of a lane, in the order of the legend."""
 
@@ -147,17 +148,22 @@ class Timeline:
     legend: dict[str, str]
 
 
-def timeline_of(report: Report, recovery: Recovery) -> Timeline | None:
-    """Return the picture of a recovery; None if no run has changed anything."""
+def timeline_of(report: Report, recovery: Recovery, period: LossPeriod | None = None) -> Timeline | None:
+    """Return the picture of a recovery, with the period of its loss; None if no run has changed anything."""
     runs = [run for run in recovery.runs if run.surveyed_at]
     if not runs or not (report.effective_changes or any(run.actions for run in report.earlier)):
         return None
-    axis = Axis(_activity(runs, recovery))
+    # Without evidence of their end, the lost members may have taken writes until the new cluster replaced them.
+    missing = (period.since, period.until or recovery.no_return.at or runs[-1].last) if period else ()
+    axis = Axis([*_activity(runs, recovery), *((_unix(at), _unix(at)) for at in missing)])
     members = dict.fromkeys(change.host for run in runs for change in run.states)
     actions = [action for run in runs for action in run.actions]
     lanes = [
         _lane(axis, "Cluster", "", _writes(axis, runs, recovery), [one for one in actions if one.host not in members])
     ]
+    if period is not None:
+        role = f"{clock(period.since)} to {clock(period.until)}" if period.until else f"after {clock(period.since)}"
+        lanes.append(_lane(axis, "Data loss", role, [_bar(axis, "missing", STATES["missing"], *missing)], []))
     for host in members:
         states = (bar for run in runs for bar in _states(axis, run, host))
         role = "survivor" if host == report.survivor else ""

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from zlib import crc32
 
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.leases import Renewals
 from requorum.etcd.storage.protobuf import as_varint, parse
 from requorum.etcd.storage.wal.removal import OWN_REQUEST
 
@@ -99,8 +100,10 @@ class BootstrapDetector:
     """Where a recovery has appended deletions of its own; 0 if it has not, or if a leader has written since."""
     own_entries: set[int] = field(default_factory=set)
     """The indexes of all such deletions, including those of earlier recoveries."""
+    renewals: Renewals = field(default_factory=Renewals)
 
     def visit(self, index: int, term: int, kind: int, data: bytes) -> None:
+        self.renewals.visit(index, term, data)
         if not kind and data.startswith(OWN_REQUEST):  # An old peer may have another entry here, so it is no sample.
             self.removal_index, self.wrote = self.removal_index or index, True
             self.own_entries.add(index)

@@ -85,6 +85,8 @@ class DataDir:
     """One of those entries asks to enable or disable authentication, so the database may be wrong about it."""
     is_kubernetes: bool = False
     """A recent write has a key of Kubernetes."""
+    renewed_at: int | None = None
+    """See `Renewals.find_last`."""
     has_older_writes: bool = False
     """The store may have keys from writes that were not searched for `is_kubernetes`."""
     removal_index: int = 0
@@ -459,6 +461,7 @@ def inspect_data(
         unapplied_writes=unapplied.writes if unapplied else None,
         may_switch_auth=unapplied is not None and switch in dict(unapplied.kinds),
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
+        renewed_at=detector.renewals.find_last(log.last_term, log.commit) if log else None,
         has_older_writes=not (is_all_in_wal and all(is_searched_whole(content) for _, content in segments)),
         removal_index=detector.removal_index,
         own_entries=frozenset(detector.own_entries),

@@ -277,10 +277,15 @@ def record_survey(run: Run) -> None:
         data = data_state(facts, run.current_diagnosis.other_cluster)
         state = member_state(facts)
         run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), state, is_without_member, data))
+    continued = _continued(run) if run.changes else {}
+    outlines = outline_earlier_runs(run.folder, continued)
+    if outlines:
+        run.diagnosis = replace(
+            run.current_diagnosis, possible_loss=run.current_diagnosis.possible_loss.recall(outlines)
+        )
     record_verdict(run)
     if run.changes:
-        continued = _continued(run)
-        for outline in outline_earlier_runs(run.folder, continued):
+        for outline in outlines:
             run.journal.add(outline)
         found = run.current_diagnosis
         if not continued and (store := describe_store(run.reached, "" if found.restore else found.survivor)):

@@ -78,6 +78,7 @@ LINES = "|".join(_PATTERNS.values())
 FREQUENT_LINES = f"{_ROUTINE}|{_DROPPED}"
 """Matches the lines of which the newest few are enough."""
 
+_ANY = re.compile(LINES)
 _LEADER = re.compile(f"leader (?:from {_ID} to )?({_ID}) at term ([0-9]{{1,20}})")
 _PEER = re.compile(f'(?:peer-id":"|peer |failed to read |Msg[A-Za-z]+ to )({_ID})\\b')
 
@@ -96,9 +97,9 @@ def parse_contact(log: str) -> tuple[Event, ...]:
     """Return the events in a service log whose lines begin with their time, oldest first."""
     events = []
     for line in log.splitlines():
-        kind = next((kind for kind, pattern in _PATTERNS.items() if re.search(pattern, line)), None)
-        if kind is None:
+        if not _ANY.search(line):
             continue
+        kind = next(kind for kind, pattern in _PATTERNS.items() if re.search(pattern, line))
         for at, text in timed_lines(line):
             if leader := _LEADER.search(text):
                 events.append(Event(at, kind, int(leader[1], 16), int(leader[2])))

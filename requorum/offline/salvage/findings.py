@@ -18,6 +18,17 @@ OLD_COPY = "This revision comes from an old copy of the data. All writes since t
 _OFFERED = 4
 
 
+class _TooFewWals(str):
+    """The loss of what a quorum may have written without the members that were read."""
+
+    __slots__ = ()
+
+
+def lacks_only_voters(losses: Sequence[str]) -> bool:
+    """Return whether a replay has everything in its WALs, but other voters may have had more."""
+    return bool(losses) and all(isinstance(loss, _TooFewWals) for loss in losses)
+
+
 def describe_losses(
     reach: Reach,
     revision: int,
@@ -65,7 +76,7 @@ def describe_losses(
     elif not memberships:
         yield f"The list of members is lost, so another member may have writes after revision {last}."
     elif shortage := _describe_too_few_wals(memberships, own):
-        yield f"{shortage}, so an unknown number of writes after revision {last} may be lost."
+        yield _TooFewWals(f"{shortage}, so an unknown number of writes after revision {last} may be lost.")
 
 
 def _describe_too_few_wals(memberships: Sequence[Voters], own: Sequence[Base]) -> str:

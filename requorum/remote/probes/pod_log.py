@@ -8,3 +8,5 @@ POD_LOGS = "/var/log/pods/kube-system_etcd-*/etcd"
 """Where the kubelet has that log written, under every container runtime."""
 POD_LOG = shell_script("remote/probes/pod_log.sh") + assign(pod_logs_glob=POD_LOGS)
 """Defines the shell function `pod_log COUNT`."""
+LOG_MATCHES = shell_script("remote/probes/log_matches.sh")
+"""Defines the shell function `select_newest PATTERN FREQUENT`."""

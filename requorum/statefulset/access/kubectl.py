@@ -31,6 +31,7 @@ from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import OWNER_LABEL, Claim, Pod, Workload
 from requorum.statefulset.facts.settings import Json
 
+LOG_LINES = 300
 TIMED_OUT = 124
 _POLL_SECONDS = 0.2
 _FIRST_MINOR_WITH_ORDINALS = 27
@@ -227,8 +228,8 @@ class Kubectl:
         claims = map(Claim, self.request("GET", f"{self._core}/persistentvolumeclaims")["items"])
         return {claim.name: claim for claim in claims}
 
-    def read_log(self, pod: Pod, *, previous: bool = False) -> Response:
-        query = f"container={pod.container['name']}&timestamps=true&tailLines=300&previous={str(previous).lower()}"
+    def read_log(self, pod: Pod, *, previous: bool = False, lines: int = LOG_LINES) -> Response:
+        query = f"container={pod.container['name']}&timestamps=true&tailLines={lines}&previous={str(previous).lower()}"
         return self._send("GET", f"{self._core}/pods/{pod.name}/log?{query}", None, seconds=15)
 
     def read_log_start(self, pod: Pod, *, previous: bool = False) -> Response:

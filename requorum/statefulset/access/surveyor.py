@@ -9,10 +9,11 @@ from functools import cached_property, partial
 
 from requorum.common.threads import map_concurrently, read_each
 from requorum.inventory import EtcdAuth
+from requorum.offline.logs.contact import parse_contact
 from requorum.remote import RemoteError
 from requorum.statefulset.access import programs
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
-from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.kubectl import LOG_LINES, Kubectl, last_error
 from requorum.statefulset.access.names import LOOKUP_FAILURE
 from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.pods import TemporaryPods
@@ -24,6 +25,8 @@ from requorum.statefulset.facts.obstacles import Obstacle, is_shell_missing
 from requorum.statefulset.facts.survey import RESTORE_LIST, Fingerprint, Replica, Survey, names_of
 
 MAX_MEMBERS = 15
+_CONTACT_LINES = 3000
+"""How far back a log is searched for the last leader. A member without one logs a few lines per second."""
 _COMPARISONS = 3
 """A compaction or a write can make equal members differ for a moment."""
 
@@ -109,7 +112,7 @@ class Surveyor:
             replica = _query_member(self.etcdctl(workload, pod), replica)
         if replica.is_serving or not pod.node:
             return replica
-        logs = [self.kubectl.read_log(pod)]
+        logs = [self.kubectl.read_log(pod, lines=_CONTACT_LINES)]
         has_answered = replica.status is not None or (replica.error and replica.obstacle is not Obstacle.EXEC)
         if not logs[0].is_success and is_node_failure(logs[0]) and not has_answered:
             return replace(replica, obstacle=None, node_error=last_error(logs[0].message))
@@ -118,8 +121,10 @@ class Surveyor:
             if replica.is_serving:
                 return replica
         if pod.is_running and pod.restarts and replica.status is None:
-            logs.insert(0, self.kubectl.read_log(pod, previous=True))
-        return replace(replica, log=parse_container_log("".join(log.text for log in logs if log.is_success)))
+            logs.insert(0, self.kubectl.read_log(pod, previous=True, lines=_CONTACT_LINES))
+        texts = [log.text for log in logs if log.is_success]
+        recent = "".join(line for text in texts for line in text.splitlines(keepends=True)[-LOG_LINES:])
+        return replace(replica, log=parse_container_log(recent), contact=parse_contact("".join(texts)))
 
     def _compare(self, survey: Survey) -> Survey:
         """Add the fingerprints of the serving members."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from requorum.audit.journal.records import AssessedLoss
+from requorum.run.loss import MissingWrites
 from requorum.statefulset.facts.annotations import Stored, parse_annotation
 from requorum.statefulset.facts.fence import Fence
 from requorum.statefulset.facts.objects import Workload
@@ -63,6 +64,8 @@ class Rebuild:
     patroni: str = ""
     """Patroni's clusters whose outdated keys are removed, from `pack_clusters`."""
     assessed_loss: AssessedLoss | None = None
+    missing: MissingWrites | None = None
+    """What the pods' logs showed of the writes that no volume has."""
 
     def __post_init__(self) -> None:
         unpack_clusters(self.patroni)  # A malformed marker has to fail when it is read.

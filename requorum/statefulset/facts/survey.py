@@ -9,6 +9,7 @@ from typing import NamedTuple
 from requorum.etcd.api.responses import Member, MemberList, Status
 from requorum.etcd.storage.backend import DbMember
 from requorum.inventory.statefulset import Target
+from requorum.offline.logs.contact import Event
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Marker, Rebuild, Replacement
 from requorum.statefulset.facts.objects import REVISION_LABEL, Claim, Pod, Workload
@@ -56,6 +57,8 @@ class Replica:
     node_error: str = ""
     """Why the API server cannot reach its node."""
     log: ContainerLog = field(default_factory=ContainerLog)
+    contact: tuple[Event, ...] = field(default=(), compare=False)
+    """What its log shows of its contact with its peers, by its node's clock. It is read unless it serves."""
 
     @property
     def is_serving(self) -> bool:

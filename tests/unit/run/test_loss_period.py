@@ -185,3 +185,17 @@ def test_other_losses_have_no_period_and_are_not_none(loss: Loss, missing: Missi
     assessed = loss.with_missing(missing).assess(["a"])
     assert assessed is not None
     assert (assessed.extent, assessed.period) == ("unknown", None)
+
+
+@pytest.mark.parametrize(
+    ("own", "renewed_at", "since"),
+    [
+        pytest.param(follows(), 9_000, 8_999, id="lagging without a sign"),
+        pytest.param(follows(Event(BREAK - 2, Kind.DELAYED)), 9_990, 9_989, id="frozen"),
+        pytest.param([], 9_000, 8_999, id="no log"),
+        pytest.param(follows(), BREAK + 30, BREAK - 5, id="clock ahead"),
+    ],
+)
+def test_lease_dates_the_last_entry(own: list[Event], renewed_at: int, since: int) -> None:
+    survivor = Survivor(Voter("a", A, own), TERM, "3.4.23", renewed_at=renewed_at)
+    assert times(find_missing_writes(survivor, [], BREAK + 60)) == (since, None)

@@ -240,7 +240,9 @@ class FakeRemote:
         if script == service_log.CRASH_COMMAND:
             now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S%z")
             return _join(["0", *([f"{now} {self._member.last_words}"] if self._member.state is State.FAILING else [])])
-        if script in (service_log.CONTACT_COMMAND, service_log.ERRORS_COMMAND, ending.COMMAND):
+        if script == service_log.CONTACT_COMMAND:
+            return _join(self._member.log)
+        if script in (service_log.ERRORS_COMMAND, ending.COMMAND):
             return ""  # The log says nothing else.
         if heading == "#: list the running etcd processes":
             return _join([*self._read_process(), "--- and ---", "094B 094C" if self._member.is_running else ""])

@@ -30,6 +30,7 @@ _FUNCTIONS = r"""
 systemctl() { case $* in *FragmentPath*) echo "FragmentPath=$ROOT/k3s.service";; *MainPID*) cat "$ROOT/state";; esac; }
 ip() { echo "2: eth0 inet $NAME.peers/24"; }
 journalctl() { cat "$ROOT/log"; }
+timeout() { if [[ $2 == journalctl ]]; then tac "$ROOT/contact"; else command timeout "$@"; fi; }
 systemd-escape() { return 1; }
 find() { if [[ $1 == /proc/* ]]; then cat "$ROOT/open"; else command find "$@"; fi; }
 curl() {
@@ -161,6 +162,7 @@ class FakeK3s(FakeCluster):
             "log": f"2100-01-01T00:00:00+0000 {name} k3s[1]: {member.last_words}\n"
             if member.state is State.FAILING
             else "",
+            "contact": "".join(f"{line}\n" for line in member.log),
             "open": f"open=/proc/1/fd/9 {server}/db/etcd/member/snap/db (deleted)\n" if member.is_deleted else "",
         }
         if member.is_running:

@@ -108,9 +108,10 @@ class FakeServer(FakeApi):
         member = self._situation.member(name)
         if member.state is State.UNREACHABLE:
             return failure(500, "", f'Get "https://192.0.2.9:10250/containerLogs": {NO_ROUTE.partition(": ")[2]}')
+        earlier = "".join(f"{line}\n" for line in member.log)
         if member.state is not State.FAILING:
-            return Response(200, "")
-        return Response(200, f"{'2026-03-01T02:00:00.000000000Z ' if has_times else ''}{member.last_words}\n")
+            return Response(200, earlier)
+        return Response(200, f"{earlier}{'2026-03-01T02:00:00.000000000Z ' if has_times else ''}{member.last_words}\n")
 
     def _create_pod(self, manifest: Any) -> Any:
         created = super()._create_pod(manifest)

@@ -146,6 +146,8 @@ class Member:
     """How long its disk needs for each sync."""
     looks_hung: bool = False
     """Its host sees no progress in the seconds for which it observes the process."""
+    log: tuple[str, ...] = ()
+    """What etcd has logged about its peers, each line after its time, and the oldest first."""
 
     @property
     def is_running(self) -> bool:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
+
 from requorum.audit.journal.records import ForcedLog
 from requorum.etcd.api.member_names import member_name
-from requorum.etcd.config.values import parse_integer
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
 from requorum.hosts.diagnosis.hazards.misplaced_data import has_unverified_copy
@@ -13,7 +14,8 @@ from requorum.hosts.diagnosis.verdict.members import Outage
 from requorum.hosts.facts.host import HostFacts
 from requorum.offline.logs.contact import correct_clock
 from requorum.run.loss import MissingWrites
-from requorum.run.loss_period import Survivor, Voter, find_missing_writes
+from requorum.run.loss_period import BLANK_VOTER, Survivor, Voter, find_missing_writes
+from requorum.run.performance.facts import parse_election_timeout
 
 
 def find_missing(outage: Outage, survivor: Candidate, forced: ForcedLog | None) -> MissingWrites:
@@ -21,7 +23,7 @@ def find_missing(outage: Outage, survivor: Candidate, forced: ForcedLog | None) 
     hosts = outage.hosts
     facts = next(facts for facts in hosts.current if facts.name == survivor.name)
     if hosts.rejoined or find_blank_voters(hosts.current):
-        return MissingWrites("A member without its data has helped to elect a leader, which may have lagged.")
+        return BLANK_VOTER
     if any(map(is_in_quorum, hosts.not_stale)):
         return MissingWrites("The members still have a quorum, so writes may continue.")
     if has_unverified_copy(facts):
@@ -40,9 +42,17 @@ def find_missing(outage: Outage, survivor: Candidate, forced: ForcedLog | None) 
             others.append(_as_voter(host, member_id, is_read=forced is not None and member_id in forced.read))
         else:
             others.append(Voter(voter.host or member_name(voter.member), member_id))
-    milliseconds = parse_integer(facts.conf.get("election-timeout") or "") or 1000
+    renewed_at = facts.data.renewed_at if facts.data else None
+    if renewed_at is not None:
+        renewed_at -= math.ceil(
+            max(0, *(host.machine.clock_offset for host in hosts.reached))
+        )  # Any may have written it.
     own = Survivor(
-        _as_voter(facts, survivor.node_id), survivor.last[0], facts.machine.etcd_version, milliseconds / 1000
+        _as_voter(facts, survivor.node_id),
+        last_term=survivor.last[0],
+        version=facts.machine.etcd_version,
+        election_seconds=parse_election_timeout(facts.conf.get("election-timeout") or ""),
+        renewed_at=renewed_at,
     )
     now = facts.machine.clock - facts.machine.clock_offset
     # Members that an earlier recovery has removed may have continued on their own.

@@ -213,6 +213,7 @@ def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:
     forced = _find_forced_log(outage, survivor)
     if loss.unread is not Unread.UNKNOWN:
         return loss
+    loss = replace(loss, is_forced_again=_has_dropped_voters(outage))
     loss = loss.with_missing(find_missing(outage, survivor, forced))
     if forced is None:
         return loss

@@ -11,6 +11,7 @@ from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs import contact
 from requorum.offline.logs.causes import MEASURED_ON_HOSTS, LoggedCause, find_logged_causes
 from requorum.offline.logs.errors import CRASH_LINES, SLACK_SECONDS, list_last_messages, timed_lines
+from requorum.remote.probes.pod_log import LOG_MATCHES
 
 CRASH_COMMAND = f"""#: the last fatal error in etcd's service log
 {LOG}{IS_RUNNING}
@@ -39,7 +40,7 @@ _SENDER = re.compile(r"\S+ \S+ \S+\[(\d+)\]: ")
 LINES = 50_000
 """How many of the newest lines are searched for the leader. A member without one logs several lines per second."""
 CONTACT_COMMAND = (
-    f"#: the elections, connections and stops in etcd's service log\n{LOG}"
+    f"#: the elections, connections and stops in etcd's service log\n{LOG}{LOG_MATCHES}"
     f"logged_matches {LINES} {quote(contact.LINES)} {quote(contact.FREQUENT_LINES)}\ntrue\n"
 )
 

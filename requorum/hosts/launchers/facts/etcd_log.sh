@@ -2,7 +2,7 @@
 # Read the end of etcd's service log under any runtime. Docker may hang, and a journal may be large,
 # so those reads have a time limit.
 #
-# This needs find_runtime.sh, launcher_log.sh, containers/docker.sh and `pod_log`.
+# This needs find_runtime.sh, launcher_log.sh, containers/docker.sh, `pod_log` and `select_newest`.
 
 # `find_runtime` sets these.
 : "${kind=}" "${profile=}" "${unit=}"
@@ -20,20 +20,15 @@ timed_log() {
     esac
 }
 
-# Print those of the last lines that match a pattern, each after its time. Of the lines that match
-# `frequent` with the same text, only the newest ten are printed.
+# Print those of the last lines that `select_newest` selects, each after its time.
 logged_matches() {
     local count=$1 pattern=$2 frequent=$3
     find_runtime
-    # The log is read backwards, so that a limit cuts off only its oldest lines.
     if has_own_unit; then
         timeout 3 journalctl -u "$unit" -o short-iso --no-pager --all -r -n "$count" 2> /dev/null
     else
         timed_log "$count" | tac
-    fi | LC_ALL=C grep -aE "$pattern" | cut -c 1-450 | awk -v frequent="$frequent" '
-        match($0, frequent) && ++seen[substr($0, RSTART, RLENGTH)] > 10 {next}
-        {print}
-        ++printed == 1500 {exit}' | tac
+    fi | select_newest "$pattern" "$frequent"
 }
 
 # Print the last lines as etcd wrote them.
