@@ -25,7 +25,6 @@ def find_missing(newest: Copy, voters: Mapping[int, str], survey: Survey) -> Mis
     survivor = Survivor(
         _as_voter(server, inspection.member_id),
         last_term=inspection.last[0],
-        version=server.api.status.version if server.api.status else "",
         election_seconds=server.election_seconds,
     )
     data = DataDir(inspection.log, inspection.database.summary, "", raft=inspection.raft)

@@ -10,9 +10,9 @@ term, or the leader of the survivor's last term while the survivor lagged as a f
 1. If the survivor led its last term, only a later leader matters. Each of its quorums includes a member that has logged
    its election, provided that too few voters for a quorum lack a complete log. Without such a leader nothing is missing.
 2. Otherwise the period begins at the time in the last committed entry. Only Kubernetes's leases have one.
-3. Without that, it begins when the survivor lost contact, if its log shows a clean break.
-4. A member that was frozen or lagging notices the break too late. The period then begins when its leader lost it,
-   or else at the last line that shows it working.
+3. Without that, it begins when the survivor lost contact, if it was the leader and has stepped down by itself.
+4. Any other member may have been frozen or lagging without a sign in its log, and then notices the break too late.
+   The period begins at the last line that shows it working.
 
 The period ends when the last of the other members had stopped, if all of their logs show that.
 docs/design/data-loss.md has the limits of this evidence.
@@ -28,8 +28,7 @@ from datetime import datetime, timezone
 from requorum.audit.journal.records import LossPeriod
 from requorum.common.times import age, clock, date_and_clock, journal_time
 from requorum.etcd.storage.membership import quorum_of
-from requorum.etcd.versions import numbers_of
-from requorum.offline.logs.contact import STREAM_TIMEOUT_SECONDS, Event, Kind
+from requorum.offline.logs.contact import Event, Kind
 from requorum.run.loss import MissingWrites
 from requorum.run.performance.facts import DEFAULT_ELECTION_SECONDS
 
@@ -45,7 +44,6 @@ BLANK_VOTER = MissingWrites("A member without its data has helped to elect a lea
 _STARTS = (Kind.BOOTSTRAPPED, Kind.RESTARTED)
 _BREAKS = (Kind.LOST_LEADER, Kind.ELECTED, Kind.STOPPING, Kind.ENDED, *_STARTS)
 _IRREGULAR = (Kind.DELAYED, Kind.SUPPRESSED, Kind.ELECTED, *_STARTS)
-_LINK_FAILURES = (Kind.DISCONNECTED, Kind.TIMED_OUT)
 
 
 @dataclass(frozen=True)
@@ -66,7 +64,6 @@ class Survivor:
     voter: Voter
     last_term: int
     """The term of the last entry in its WAL."""
-    version: str
     election_seconds: float | None = None
     """Its election timeout; None for the default."""
     renewed_at: float | None = None
@@ -142,11 +139,6 @@ class _LastContact:
     @property
     def has_led(self) -> bool:
         return self.leader == self.survivor.voter.member_id
-
-    @property
-    def shows_freezes(self) -> bool:
-        """Whether a freeze leaves a trace. The streams of etcd 3.5 have no timeout, so a follower logs nothing."""
-        return self.has_led or (0,) < numbers_of(self.survivor.version) < (3, 5)
 
     def is_last_election(self, event: Event) -> bool:
         return (event.kind, event.member, event.term) == (Kind.ELECTED, self.leader, self.survivor.last_term)
@@ -291,67 +283,36 @@ def _is_complete(voter: Voter, contact: _LastContact, until: Event | None) -> bo
 
 def _find_break(contact: _LastContact, others: Sequence[Voter]) -> _Start | None:
     """Return until when the survivor kept up with its leader; None if no log shows that."""
-    name, end = contact.survivor.voter.name, contact.end
-    working = contact.find_last_working()
-    fallback = None if working is None else _Start(working - 1, _describe_doubt(contact))
-    if end is None or not contact.shows_freezes:
-        return fallback
-    recent = contact.since(end.at - CALM_SECONDS)
-    complaints = _list_complaints(contact, others, working or 0, end)
-    if any(event.kind in (Kind.DELAYED, Kind.DROPPED) for event in (*recent, *complaints)):
-        return fallback  # It may have lagged for long before any connection failed.
-
-    starts = []
-    if complaints:
-        # The leader is a witness even of a frozen follower.
-        starts.append(_Start(complaints[0].at - STREAM_TIMEOUT_SECONDS - 1, f"The leader lost {name} then."))
-    if _is_clean(contact, end, recent):
-        starts.append(_time_clean_break(contact, end, recent))
-    elif not complaints or complaints[0].at >= end.at - STREAM_TIMEOUT_SECONDS:
-        if fallback is None:
-            return None
-        starts.append(fallback)
+    survivor = contact.survivor
+    name = survivor.voter.name
+    if contact.end is not None and _has_stepped_down(contact, contact.end):
+        # A leader notices within two election timeouts.
+        delay = 2 * (survivor.election_seconds or DEFAULT_ELECTION_SECONDS)
+        starts = [_Start(contact.end.at - delay, f"{name} lost contact with the others then.")]
+    elif (working := contact.find_last_working()) is not None:
+        starts = [_Start(working - 1, _describe_doubt(contact))]
+    else:
+        return None
     # A voter that has moved on to another leader has lost the survivor's leader even earlier.
     for voter in others:
         for event in _list_elections(voter, contact, others):
-            if event.term > contact.survivor.last_term:
+            if event.term > survivor.last_term:
                 starts.append(_Start(event.at - 1, f"The others elected a leader without {name} then."))
     return min(starts, key=lambda start: start.at)
 
 
-def _list_complaints(contact: _LastContact, others: Sequence[Voter], working: float, end: Event) -> list[Event]:
-    """Return the lines in which the survivor's leader fails to reach it, unless that had healed before the break."""
-    leader = next((voter for voter in others if voter.member_id == contact.leader), None)
-    complaints: list[Event] = []
-    for event in leader.events if leader else ():
-        if event.member != contact.survivor.voter.member_id or not working <= event.at <= end.at:
-            continue
-        if event.kind is Kind.CONNECTED and event.at < end.at - CALM_SECONDS:
-            complaints.clear()
-        elif event.kind in (*_LINK_FAILURES, Kind.DROPPED):
-            complaints.append(event)
-    return complaints
+def _has_stepped_down(contact: _LastContact, end: Event) -> bool:
+    """Return whether the survivor was a working leader that missed its quorum. No other break shows its own time.
 
-
-def _is_clean(contact: _LastContact, end: Event, recent: Sequence[Event]) -> bool:
-    """Return whether the survivor noticed the break as it happened. A process that was killed may have been frozen."""
-    if any(map(contact.is_irregular, recent)):
+    A follower that lags still receives heartbeats, and one that was frozen may read old ones. Neither logs that.
+    A member that is stopped or killed may have been frozen until then.
+    """
+    if not contact.has_led or end.kind is not Kind.LOST_LEADER:
         return False
-    if end.kind is Kind.LOST_LEADER and contact.has_led:
-        return any(event.kind is Kind.STEPPED_DOWN for event in recent)
-    return end.kind in (Kind.LOST_LEADER, Kind.STOPPING)
-
-
-def _time_clean_break(contact: _LastContact, end: Event, recent: Sequence[Event]) -> _Start:
-    name = contact.survivor.voter.name
-    # A member notices within two election timeouts. A shorter freeze than a stream's timeout leaves no trace.
-    at = end.at - 2 * (contact.survivor.election_seconds or DEFAULT_ELECTION_SECONDS)
-    if not contact.has_led:
-        lost = [event.at for event in recent if event.kind in _LINK_FAILURES and event.member == contact.leader]
-        at = min(at, min(lost, default=end.at) - STREAM_TIMEOUT_SECONDS)
-    if end.kind is Kind.STOPPING:
-        return _Start(at, f"etcd was stopped on {name} then.")
-    return _Start(at, f"{name} lost contact with the others then.")
+    recent = contact.since(end.at - CALM_SECONDS)
+    if any(contact.is_irregular(event) or event.kind is Kind.DROPPED for event in recent):
+        return False
+    return any(event.kind is Kind.STEPPED_DOWN for event in recent)
 
 
 def _describe_doubt(contact: _LastContact) -> str:

@@ -62,6 +62,6 @@ def test_period_begins_in_time(etcds: list[Etcd], tmp_path: Path, leads: bool, i
             until("the loss of the leader", lambda own=survivor: bool(contact.find_leader_loss(read_events(own))))
 
             own = Voter(survivor.name, int(header["member_id"]), read_events(survivor))
-            missing = find_missing_writes(Survivor(own, int(header["raft_term"]), etcd.version), [], time.time())
+            missing = find_missing_writes(Survivor(own, int(header["raft_term"])), [], time.time())
             assert missing.period is not None, (etcd.version, missing)
             assert parse_time(missing.period.since).timestamp() <= out_of_contact + 1, (etcd.version, missing)

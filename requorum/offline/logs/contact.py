@@ -27,9 +27,8 @@ class Kind(Enum):
     DELAYED = auto()
     """It was late by a second or more, or so far behind that it needed a snapshot."""
     CONNECTED = auto()
-    DISCONNECTED = auto()
     TIMED_OUT = auto()
-    """A peer's stream had been silent for `STREAM_TIMEOUT_SECONDS`, or this member had not read it."""
+    """A peer's stream had been silent for five seconds, or this member had not read it."""
     DROPPED = auto()
     """It dropped messages that a peer did not take."""
     STEPPED_DOWN = auto()
@@ -40,8 +39,6 @@ class Kind(Enum):
     SUPPRESSED = auto()
     """The journal has left out lines."""
 
-
-STREAM_TIMEOUT_SECONDS = 5
 
 _ID = "[0-9a-f]+"
 _SECONDS = r"[1-9][0-9hm.]*[0-9]s|[1-9]s"
@@ -61,7 +58,6 @@ _PATTERNS = {
         "|applying snapshot"
     ),
     Kind.TIMED_OUT: f"(failed to read {_ID} on stream|lost TCP streaming connection).*i/o timeout",
-    Kind.DISCONNECTED: "lost (the )?TCP streaming connection|became inactive",
     Kind.CONNECTED: f"peer ({_ID} )?became active",
     Kind.DROPPED: _DROPPED,
     Kind.STOPPING: "received ([a-z]+ )?signal[,;] shutting down",

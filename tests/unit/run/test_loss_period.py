@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.times import parse_time
-from requorum.offline.logs.contact import Event, Kind
+from requorum.offline.logs.contact import Event, Kind, parse_contact
 from requorum.run.loss import Loss, MissingWrites, Unread
 from requorum.run.loss_period import Survivor, Voter, find_missing_writes
 
@@ -31,9 +31,9 @@ def follows(*events: Event) -> list[Event]:
     return [*begins(B), ROUTINE, *events, Event(BREAK, Kind.LOST_LEADER, B, TERM + 1)]
 
 
-def find(own: list[Event], *logs: list[Event], version: str = "3.4.23", **options: bool) -> MissingWrites:
+def find(own: list[Event], *logs: list[Event], **options: bool) -> MissingWrites:
     others = [Voter(f"{member:x}", member, log) for member, log in zip((B, C, D, E), logs or ([], []), strict=False)]
-    return find_missing_writes(Survivor(Voter("a", A, own), TERM, version), others, BREAK + 60, **options)
+    return find_missing_writes(Survivor(Voter("a", A, own), TERM), others, BREAK + 60, **options)
 
 
 def times(missing: MissingWrites) -> tuple[float, float | None]:
@@ -74,7 +74,7 @@ def test_none_needs_the_whole_membership_and_the_end_of_the_survivors_own_log() 
 
 
 def test_follower_can_lack_writes_even_if_all_stopped_together() -> None:
-    assert times(find(follows(), [*begins(B), STOP], [*begins(B), STOP])) == (BREAK - 5, BREAK)
+    assert times(find(follows(), [*begins(B), STOP], [*begins(B), STOP])) == (9_699, BREAK)
 
 
 def test_leader_of_emptied_members_is_no_successor() -> None:
@@ -105,14 +105,14 @@ def test_leader_that_an_emptied_member_has_elected_shows_nothing() -> None:
         pytest.param(leads(Event(BREAK - 2, Kind.DELAYED)), 9_699, id="frozen leader"),
         pytest.param([*begins(A), Event(BREAK, Kind.ELECTED, B, 3)], 1, id="deposed leader"),
         pytest.param([*begins(A), Event(BREAK, Kind.LOST_LEADER, A, 3)], 1, id="leader is asked for its vote"),
-        pytest.param(follows(), BREAK - 5, id="follower"),
-        pytest.param(follows()[-1:], BREAK - 5, id="rotated"),
-        pytest.param(follows(Event(BREAK - 3, Kind.DISCONNECTED, B)), BREAK - 8, id="lost connection"),
-        pytest.param(follows(Event(BREAK - 9, Kind.TIMED_OUT, C)), BREAK - 5, id="another follower fails first"),
+        pytest.param(follows(), 9_699, id="follower"),
+        pytest.param(follows()[-2:], 9_699, id="rotated"),
         pytest.param(follows(Event(BREAK - 2, Kind.TIMED_OUT, B)), 9_699, id="frozen follower"),
         pytest.param(follows(Event(BREAK - 9, Kind.ROUTINE), Event(BREAK - 8, Kind.DELAYED)), 9_699, id="backlog"),
         pytest.param(follows(*(Event(at, Kind.DELAYED) for at in range(9_690, BREAK, 9))), 1, id="slow disk"),
-        pytest.param([*begins(B), Event(700, Kind.STOPPING), Event(BREAK, Kind.RESTARTED)], 695, id="stopped"),
+        pytest.param([*begins(B), Event(700, Kind.STOPPING), Event(BREAK, Kind.RESTARTED)], 1, id="stopped"),
+        pytest.param([*begins(A), ROUTINE, Event(BREAK, Kind.STOPPING)], 9_699, id="frozen leader is stopped"),
+        pytest.param(leads(Event(BREAK - 9, Kind.DROPPED, B)), 9_699, id="leader drops messages"),
         pytest.param([*begins(B), ROUTINE, Event(BREAK, Kind.ENDED)], 9_699, id="killed"),
         pytest.param([*begins(B), ROUTINE, Event(BREAK, Kind.RESTARTED)], 9_699, id="power loss"),
         pytest.param(
@@ -126,18 +126,26 @@ def test_period_from_the_survivors_log_alone(own: list[Event], since: int) -> No
     assert times(find(own)) == (since, None)
 
 
-@pytest.mark.parametrize("version", ["3.5.16", ""])
-def test_follower_that_cannot_show_a_freeze_is_not_trusted(version: str) -> None:
-    assert times(find(follows(), version=version)) == (9_699, None)
-    assert times(find(leads(), version=version)) == (BREAK - 2, None)
+FROZEN_FOLLOWER = """\
+2027-01-04T17:23:30+0000 restarting member d105b0880f2973a0 in cluster 5fa3a7d478a1bf0c at commit index 532
+2027-01-04T17:23:31+0000 raft.node: d105b0880f2973a0 elected leader e836e3e56edc49e7 at term 8
+2027-01-04T17:23:31+0000 published {Name:etcd-2.example.com} to cluster 5fa3a7d478a1bf0c
+2027-01-04T17:23:40+0000 saved snapshot at index 607
+"""
+"""Lines of etcd 3.4.23. It was frozen from about 17:23:42 to 17:24:03, while its peers acknowledged writes and died."""
 
 
-def test_leaders_log_dates_a_freeze_unless_it_has_healed_or_the_follower_lagged() -> None:
-    frozen, lost = follows(Event(BREAK - 2, Kind.TIMED_OUT, B)), Event(9_900, Kind.TIMED_OUT, A)
-    assert times(find(frozen, [*begins(B), lost], [])) == (9_894, None)
-    assert times(find(follows(), [*begins(B), lost, Event(9_910, Kind.CONNECTED, A)], [])) == (BREAK - 5, None)
-    assert times(find(follows(), [*begins(B), Event(9_900, Kind.DROPPED, A)], [])) == (9_699, None)
-    assert times(find(follows(), [], [*begins(B), Event(9_950, Kind.ELECTED, C, 3)])) == (9_949, None)
+def test_follower_that_logs_no_sign_of_a_freeze_is_not_trusted() -> None:
+    thawed = parse_time("2027-01-04T17:24:03.000000Z").timestamp()
+    events = (*parse_contact(FROZEN_FOLLOWER), Event(thawed + 3, Kind.LOST_LEADER, 0xE836E3E56EDC49E7, 9))
+    survivor = Survivor(Voter("a", 0xD105B0880F2973A0, events), last_term=8, election_seconds=2.5)
+    since, _ = times(find_missing_writes(survivor, [], thawed + 10))
+    assert since == parse_time("2027-01-04T17:23:30.000000Z").timestamp()
+
+
+def test_later_leader_begins_the_period_if_it_is_earlier_than_the_survivors_last_line() -> None:
+    assert times(find(follows(), [], [*begins(B), Event(9_650, Kind.ELECTED, C, 3)])) == (9_649, None)
+    assert times(find(follows(), [], [*begins(B), Event(9_950, Kind.ELECTED, C, 3)])) == (9_699, None)
 
 
 def test_period_is_closed_only_by_the_end_of_every_other_voter() -> None:
@@ -147,7 +155,9 @@ def test_period_is_closed_only_by_the_end_of_every_other_voter() -> None:
     assert times(find(follows(), stopped, [*begins(B), lost, Event(BREAK + 30, Kind.RESTARTED)]))[1] == BREAK + 32
 
 
-@pytest.mark.parametrize("own", [[], [Event(BREAK, Kind.RESTARTED)], [Event(BREAK, Kind.LOST_LEADER, B, 9)]])
+@pytest.mark.parametrize(
+    "own", [[], follows()[-1:], [Event(BREAK, Kind.RESTARTED)], [Event(BREAK, Kind.LOST_LEADER, B, 9)]]
+)
 def test_unknown_without_evidence(own: list[Event]) -> None:
     missing = find(own)
     assert (missing.period, missing.is_none) == (None, False)
@@ -155,7 +165,7 @@ def test_unknown_without_evidence(own: list[Event]) -> None:
 
 
 def test_long_period_is_stated_with_its_length_and_date() -> None:
-    survivor = Survivor(Voter("a", A, [*begins(B), Event(65, Kind.STOPPING)]), TERM, "3.4.23")
+    survivor = Survivor(Voter("a", A, [*begins(B), Event(61, Kind.PUBLISHED), Event(65, Kind.STOPPING)]), TERM)
     long, short = (find_missing_writes(survivor, [], now).period for now in (3 * 86_400 + 99, 99))
     assert long is not None
     assert short is not None
@@ -193,9 +203,9 @@ def test_other_losses_have_no_period_and_are_not_none(loss: Loss, missing: Missi
         pytest.param(follows(), 9_000, 8_999, id="lagging without a sign"),
         pytest.param(follows(Event(BREAK - 2, Kind.DELAYED)), 9_990, 9_989, id="frozen"),
         pytest.param([], 9_000, 8_999, id="no log"),
-        pytest.param(follows(), BREAK + 30, BREAK - 5, id="clock ahead"),
+        pytest.param(follows(), BREAK + 30, 9_699, id="clock ahead"),
     ],
 )
 def test_lease_dates_the_last_entry(own: list[Event], renewed_at: int, since: int) -> None:
-    survivor = Survivor(Voter("a", A, own), TERM, "3.4.23", renewed_at=renewed_at)
+    survivor = Survivor(Voter("a", A, own), TERM, renewed_at=renewed_at)
     assert times(find_missing_writes(survivor, [], BREAK + 60)) == (since, None)
