@@ -14,7 +14,6 @@ from requorum.audit.report.html import render_page
 from requorum.audit.report.summary import summarize
 from requorum.run.loss import SINCE_FORCED, Loss, MissingWrites, Unread
 from tests.unit.audit import recoveries
-from tests.unit.audit.report.test_account import stating
 
 PERIOD = LossPeriod("2026-11-23T02:13:50.000000Z", "", "a lost contact then.", "Writes after about 02:13:50 UTC")
 FORCED = Loss("Kept.", Unread.UNKNOWN, extent="none", forced=ForcedLog(1, 2, 9, 9, (1, 2, 3), (1,)))
@@ -22,6 +21,12 @@ TIMED = FORCED.with_missing(MissingWrites(PERIOD.evidence, PERIOD))
 LOSSLESS = FORCED.with_missing(MissingWrites("a was the last leader.", is_none=True))
 UNKNOWN = FORCED.with_missing(MissingWrites("The log is gone."))
 FORCED_AGAIN = replace(UNKNOWN, is_forced_again=True, forced=None)
+
+
+def stating(loss: Loss, verdict: str = "lost") -> list[recoveries.Timed]:
+    *hosts, (seconds, given) = recoveries.survey(("stopped",) * 3, verdict)
+    assert isinstance(given, VerdictGiven)
+    return [*hosts, (seconds, replace(given, loss=str(loss), assessed_loss=loss.assess(given.hosts)))]
 
 
 def test_journal_keeps_the_period_and_the_largest_ids(tmp_path: Path) -> None:
