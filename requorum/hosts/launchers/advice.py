@@ -16,6 +16,7 @@ Each returns whole sentences, with every command on a line of its own. The comma
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterable, Mapping
 from shlex import quote
 
@@ -60,7 +61,7 @@ def advise_change(facts: HostFacts, instruction: str, place: str, *, needs_resta
         return _ONLY_OPEN_FILES
     conf, advisor, runtime = facts.conf, facts.advisor, facts.unit.runtime
     if runtime.active_manifest and runtime.active_manifest in place:
-        instruction += f" Leave no copy in {runtime.profile.directory}."
+        instruction += f" Leave no copy in {posixpath.dirname(runtime.active_manifest)}."
         when = "" if _count_members(facts) == 1 else ", so edit one host at a time"
         return f"Saving the manifest restarts etcd{when}. {instruction} {_describe_pause(facts)}".strip()
     if _is_running_member(facts) and (needs_restart or advisor.keeps_old_settings):

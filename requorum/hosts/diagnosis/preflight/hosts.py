@@ -633,7 +633,7 @@ def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
         return []
     summary = f"etcd is {own} here and {wanted} on {survivor.name}."
     if _serve_together(joiner, survivor):
-        # Each of the two gets this problem. Neither may be told to take the other's release, which would be a downgrade.
+        # Each of the two gets this problem. The advice must not downgrade the newer one.
         remedy = "Finish the upgrade of the cluster, one member at a time."
     else:
         remedy = advise_release(joiner, shown(release_of(wanted)))
