@@ -25,11 +25,20 @@ def find_missing(newest: Copy, voters: Mapping[int, str], survey: Survey) -> Mis
     survivor = Survivor(
         _as_voter(server, inspection.member_id),
         last_term=inspection.last[0],
+        last_index=inspection.last[1],
         election_seconds=server.election_seconds,
+        renewed_at=_correct_lease(inspection.renewed_at, survey),
     )
     data = DataDir(inspection.log, inspection.database.summary, "", raft=inspection.raft)
     has_all_voters = not inspection.damage and voter_ids_of(data.eventual_members) == set(voters)
     return find_missing_writes(survivor, others, time.time(), has_all_voters=has_all_voters)
+
+
+def _correct_lease(renewed_at: int | None, survey: Survey) -> float | None:
+    """Return the earliest that a lease's time can be on the control node's clock. Any server may have written it."""
+    if renewed_at is None:
+        return None
+    return renewed_at - max(0, *(server.clock_offset for server in survey.servers.values()))
 
 
 def _as_voter(server: Server, member_id: int) -> Voter:

@@ -12,7 +12,7 @@ term, or the leader of the survivor's last term while the survivor lagged as a f
 2. Otherwise the period begins at the time in the last committed entry. Only Kubernetes's leases have one.
 3. Without that, it begins when the survivor lost contact, if it was the leader and has stepped down by itself.
 4. Any other member may have been frozen or lagging without a sign in its log, and then notices the break too late.
-   The period begins at the last line that shows it working.
+   The period begins at the last line that shows it up to date. A follower's housekeeping does not show that.
 
 The period ends when the last of the other members had stopped, if all of their logs show that.
 docs/design/data-loss.md has the limits of this evidence.
@@ -68,6 +68,8 @@ class Survivor:
     """Its election timeout; None for the default."""
     renewed_at: float | None = None
     """The time in the last of Kubernetes's leases that its WAL has committed."""
+    last_index: int | None = None
+    """The index of the last entry in its WAL."""
 
 
 @dataclass(frozen=True)
@@ -93,6 +95,8 @@ def find_missing_writes(
         return MissingWrites(renewal.evidence, _make_period(renewal, None, now))
     if contact is None:
         return MissingWrites(f"The service log of {name} does not show when it last had a leader.")
+    if contact.has_had_more_entries:
+        return MissingWrites(f"The service log of {name} names entries that its WAL lacks, as if it were an old copy.")
     if emptied := _find_blank_voter(contact, others):
         return MissingWrites(f"{emptied} had lost its data when it helped to elect the last leader of {name}.")
 
@@ -140,6 +144,13 @@ class _LastContact:
     def has_led(self) -> bool:
         return self.leader == self.survivor.voter.member_id
 
+    @property
+    def has_had_more_entries(self) -> bool:
+        """Whether the survivor has since asked for votes with a longer WAL than it has now."""
+        last_index = self.survivor.last_index
+        later = self.survivor.voter.events[len(self.before) :]
+        return last_index is not None and any(event.index > last_index for event in later)
+
     def is_last_election(self, event: Event) -> bool:
         return (event.kind, event.member, event.term) == (Kind.ELECTED, self.leader, self.survivor.last_term)
 
@@ -167,7 +178,12 @@ class _LastContact:
         for event in reversed(self.before):
             if self._is_up_to_date(event):
                 return event.at
-            if event.kind is Kind.ROUTINE and all(abs(event.at - at) > CALM_SECONDS for at in troubles):
+            # A follower that lags does its housekeeping late, by as much as it lags.
+            if (
+                self.has_led
+                and event.kind is Kind.ROUTINE
+                and all(abs(event.at - at) > CALM_SECONDS for at in troubles)
+            ):
                 return event.at
         return None
 
@@ -272,7 +288,7 @@ def _is_complete(voter: Voter, contact: _LastContact, until: Event | None) -> bo
         if contact.is_last_election(event):
             is_complete = True
             is_open = True
-        elif event.kind is Kind.SUPPRESSED or (event.kind in _STARTS and is_open):
+        elif event.kind is Kind.SUPPRESSED or (event.kind in (*_STARTS, Kind.LAUNCHED) and is_open):
             is_complete = False
         elif event.kind in (*_STARTS, Kind.ELECTED):
             is_open = True

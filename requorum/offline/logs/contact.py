@@ -15,6 +15,8 @@ from requorum.offline.logs.errors import timed_lines
 
 
 class Kind(Enum):
+    LAUNCHED = auto()
+    """A new process began, which may fail before it reads its data."""
     BOOTSTRAPPED = auto()
     """etcd started without data."""
     RESTARTED = auto()
@@ -34,6 +36,8 @@ class Kind(Enum):
     STEPPED_DOWN = auto()
     """As the leader, it no longer heard from a quorum."""
     LOST_LEADER = auto()
+    CAMPAIGNED = auto()
+    """It asked for votes, and named the last entry of its WAL."""
     STOPPING = auto()
     ENDED = auto()
     SUPPRESSED = auto()
@@ -44,6 +48,7 @@ _ID = "[0-9a-f]+"
 _SECONDS = r"[1-9][0-9hm.]*[0-9]s|[1-9]s"
 _ROUTINE = "finished scheduled compaction|compacted [Rr]aft log|saved snapshot"
 _DROPPED = "dropped (internal Raft message|Msg[A-Za-z]+ to)"
+_CAMPAIGNED = "logterm: [0-9]+, index: [0-9]+. sent Msg"
 _PATTERNS = {
     Kind.ELECTED: f"raft.node: {_ID} (elected|changed) leader",
     Kind.LOST_LEADER: f"raft.node: {_ID} lost leader",
@@ -60,6 +65,8 @@ _PATTERNS = {
     Kind.TIMED_OUT: f"(failed to read {_ID} on stream|lost TCP streaming connection).*i/o timeout",
     Kind.CONNECTED: f"peer ({_ID} )?became active",
     Kind.DROPPED: _DROPPED,
+    Kind.CAMPAIGNED: _CAMPAIGNED,
+    Kind.LAUNCHED: r'systemd\[1\]: Starting |etcd Version: |"msg":"Running: "',
     Kind.STOPPING: "received ([a-z]+ )?signal[,;] shutting down",
     Kind.ENDED: (
         r"[Mm]ain process exited|systemd\[1\]: (Stopped |[^ ]+: (Succeeded|Deactivated successfully))"
@@ -71,11 +78,12 @@ _PATTERNS = {
 
 LINES = "|".join(_PATTERNS.values())
 """Matches every line that `parse_contact` uses."""
-FREQUENT_LINES = f"{_ROUTINE}|{_DROPPED}"
+FREQUENT_LINES = f"{_ROUTINE}|{_DROPPED}|{_CAMPAIGNED}"
 """Matches the lines of which the newest few are enough."""
 
 _ANY = re.compile(LINES)
 _LEADER = re.compile(f"leader (?:from {_ID} to )?({_ID}) at term ([0-9]{{1,20}})")
+_LAST_INDEX = re.compile("index: ([0-9]{1,20})")
 _PEER = re.compile(f'(?:peer-id":"|peer |failed to read |Msg[A-Za-z]+ to )({_ID})\\b')
 
 
@@ -87,6 +95,7 @@ class Event:
     member: int = 0
     """The ID of the leader or peer that the line is about; 0 if there is none."""
     term: int = 0
+    index: int = 0
 
 
 def parse_contact(log: str) -> tuple[Event, ...]:
@@ -97,7 +106,9 @@ def parse_contact(log: str) -> tuple[Event, ...]:
             continue
         kind = next(kind for kind, pattern in _PATTERNS.items() if re.search(pattern, line))
         for at, text in timed_lines(line):
-            if leader := _LEADER.search(text):
+            if kind is Kind.CAMPAIGNED and (index := _LAST_INDEX.search(text)):
+                events.append(Event(at, kind, index=int(index[1])))
+            elif leader := _LEADER.search(text):
                 events.append(Event(at, kind, int(leader[1], 16), int(leader[2])))
             elif peer := _PEER.search(text):
                 events.append(Event(at, kind, int(peer[1], 16)))

@@ -68,6 +68,7 @@ def _find_missing(
     survivor = Survivor(
         as_voter(newest, volume.member_id),
         last_term=volume.last[0],
+        last_index=volume.last[1],
         election_seconds=parse_election_timeout(survey.replicas[newest].settings.get("election-timeout") or ""),
     )
     return find_missing_writes(survivor, others, now, has_all_voters=not (volume.is_changing_members or volume.damage))

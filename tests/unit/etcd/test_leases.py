@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 from requorum.etcd.storage.bootstrap import BootstrapDetector
 from requorum.etcd.storage.protobuf import encode, encode_field
+from requorum.offline.salvage.inspection.member import Database, Inspection
+from tests.unit.offline.salvage.rescue_files import wal
 
 KEY = b"/registry/leases/kube-system/kube-scheduler"
 
@@ -22,3 +26,8 @@ def test_only_a_committed_and_readable_renewal_of_the_last_term_counts() -> None
     assert detector.renewals.find_last(2, commit=5) == 9000
     assert detector.renewals.find_last(2, commit=4) == 1002
     assert detector.renewals.find_last(3, commit=5) is None
+
+
+def test_an_inspected_member_has_its_last_renewal() -> None:
+    member = Inspection(Mock(), Database(), stretches=(wal(renewal(1000), renewal(1002), b""),))
+    assert member.renewed_at == 1002

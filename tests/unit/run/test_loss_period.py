@@ -74,7 +74,7 @@ def test_none_needs_the_whole_membership_and_the_end_of_the_survivors_own_log() 
 
 
 def test_follower_can_lack_writes_even_if_all_stopped_together() -> None:
-    assert times(find(follows(), [*begins(B), STOP], [*begins(B), STOP])) == (9_699, BREAK)
+    assert times(find(follows(), [*begins(B), STOP], [*begins(B), STOP])) == (1, BREAK)
 
 
 def test_leader_of_emptied_members_is_no_successor() -> None:
@@ -105,19 +105,18 @@ def test_leader_that_an_emptied_member_has_elected_shows_nothing() -> None:
         pytest.param(leads(Event(BREAK - 2, Kind.DELAYED)), 9_699, id="frozen leader"),
         pytest.param([*begins(A), Event(BREAK, Kind.ELECTED, B, 3)], 1, id="deposed leader"),
         pytest.param([*begins(A), Event(BREAK, Kind.LOST_LEADER, A, 3)], 1, id="leader is asked for its vote"),
-        pytest.param(follows(), 9_699, id="follower"),
-        pytest.param(follows()[-2:], 9_699, id="rotated"),
-        pytest.param(follows(Event(BREAK - 2, Kind.TIMED_OUT, B)), 9_699, id="frozen follower"),
-        pytest.param(follows(Event(BREAK - 9, Kind.ROUTINE), Event(BREAK - 8, Kind.DELAYED)), 9_699, id="backlog"),
+        pytest.param(follows(), 1, id="follower"),
+        pytest.param(follows(Event(BREAK - 2, Kind.TIMED_OUT, B)), 1, id="frozen follower"),
+        pytest.param(follows(Event(BREAK - 9, Kind.ROUTINE), Event(BREAK - 8, Kind.DELAYED)), 1, id="backlog"),
         pytest.param(follows(*(Event(at, Kind.DELAYED) for at in range(9_690, BREAK, 9))), 1, id="slow disk"),
         pytest.param([*begins(B), Event(700, Kind.STOPPING), Event(BREAK, Kind.RESTARTED)], 1, id="stopped"),
         pytest.param([*begins(A), ROUTINE, Event(BREAK, Kind.STOPPING)], 9_699, id="frozen leader is stopped"),
         pytest.param(leads(Event(BREAK - 9, Kind.DROPPED, B)), 9_699, id="leader drops messages"),
-        pytest.param([*begins(B), ROUTINE, Event(BREAK, Kind.ENDED)], 9_699, id="killed"),
-        pytest.param([*begins(B), ROUTINE, Event(BREAK, Kind.RESTARTED)], 9_699, id="power loss"),
+        pytest.param([*begins(B), ROUTINE, Event(BREAK, Kind.ENDED)], 1, id="killed"),
+        pytest.param([*begins(B), ROUTINE, Event(BREAK, Kind.RESTARTED)], 1, id="power loss"),
         pytest.param(
             follows(Event(9_800, Kind.STOPPING), Event(9_990, Kind.RESTARTED), Event(9_991, Kind.ELECTED, B, TERM)),
-            9_699,
+            1,
             id="has not caught up",
         ),
     ],
@@ -144,8 +143,9 @@ def test_follower_that_logs_no_sign_of_a_freeze_is_not_trusted() -> None:
 
 
 def test_later_leader_begins_the_period_if_it_is_earlier_than_the_survivors_last_line() -> None:
-    assert times(find(follows(), [], [*begins(B), Event(9_650, Kind.ELECTED, C, 3)])) == (9_649, None)
-    assert times(find(follows(), [], [*begins(B), Event(9_950, Kind.ELECTED, C, 3)])) == (9_699, None)
+    frozen = leads(Event(BREAK - 2, Kind.DELAYED))
+    assert times(find(frozen, [], [Event(9_650, Kind.ELECTED, C, 3)])) == (9_649, None)
+    assert times(find(frozen, [], [Event(9_950, Kind.ELECTED, C, 3)])) == (9_699, None)
 
 
 def test_period_is_closed_only_by_the_end_of_every_other_voter() -> None:
@@ -203,9 +203,32 @@ def test_other_losses_have_no_period_and_are_not_none(loss: Loss, missing: Missi
         pytest.param(follows(), 9_000, 8_999, id="lagging without a sign"),
         pytest.param(follows(Event(BREAK - 2, Kind.DELAYED)), 9_990, 9_989, id="frozen"),
         pytest.param([], 9_000, 8_999, id="no log"),
-        pytest.param(follows(), BREAK + 30, 9_699, id="clock ahead"),
+        pytest.param(follows(), BREAK + 30, 1, id="clock ahead"),
     ],
 )
 def test_lease_dates_the_last_entry(own: list[Event], renewed_at: int, since: int) -> None:
     survivor = Survivor(Voter("a", A, own), TERM, renewed_at=renewed_at)
     assert times(find_missing_writes(survivor, [], BREAK + 60)) == (since, None)
+
+
+def parse(*lines: str) -> list[Event]:
+    return list(parse_contact("\n".join(f"1970-01-01T02:50:00+0000 host {line}" for line in lines)))
+
+
+@pytest.mark.parametrize("first_line", ["systemd[1]: Starting etcd...", "etcd[5]: etcd Version: 3.4.23"])
+def test_failed_start_after_a_power_loss_does_not_complete_a_log(first_line: str) -> None:
+    failed_start = parse(first_line, "systemd[1]: etcd.service: Main process exited, code=exited, status=1/FAILURE")
+    assert not find(leads(), [*begins(A), *failed_start], []).is_none
+    assert find(leads(), [*WITNESS, *failed_start], []).is_none
+
+
+@pytest.mark.parametrize(("last_index", "is_none"), [(55, True), (54, False)])
+def test_wal_that_is_shorter_than_its_log_says_is_an_old_copy(last_index: int, is_none: bool) -> None:
+    own = [*leads(), *parse("etcd[9]: a [logterm: 2, index: 55] sent MsgVote request to b at term 3")]
+    survivor = Survivor(Voter("a", A, own), TERM, last_index=last_index)
+    missing = find_missing_writes(survivor, [Voter("b", B, WITNESS), Voter("c", C)], BREAK + 600)
+    assert (missing.is_none, missing.period) == (is_none, None)
+
+
+def test_housekeeping_does_not_show_that_a_follower_kept_up() -> None:
+    assert find(follows()[-2:]).period is None

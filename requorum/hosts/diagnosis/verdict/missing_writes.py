@@ -50,6 +50,7 @@ def find_missing(outage: Outage, survivor: Candidate, forced: ForcedLog | None) 
     own = Survivor(
         _as_voter(facts, survivor.node_id),
         last_term=survivor.last[0],
+        last_index=survivor.last[1],
         election_seconds=parse_election_timeout(facts.conf.get("election-timeout") or ""),
         renewed_at=renewed_at,
     )

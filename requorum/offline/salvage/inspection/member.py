@@ -16,6 +16,7 @@ from requorum.etcd.storage.backend import DbMember, read_db, serve_image
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import Keyless, read_keyless
+from requorum.etcd.storage.leases import Renewals
 from requorum.etcd.storage.startup import Startup
 from requorum.etcd.storage.wal.log import NAME, Log
 from requorum.etcd.storage.wal.remains import read_remains
@@ -32,6 +33,9 @@ Start = Literal["yes", "no", "unsafe", "after-restore"]
 
 _USUAL_RELEASE, _LATEST_PATCH = "3.5", 999
 """A database records only the minor release of etcd, and a WAL not even that."""
+
+_ENTRIES_WITH_A_LEASE = 2000
+"""Leases are renewed every two seconds, so even a busy cluster has one among this many entries."""
 
 
 @dataclass(eq=False)
@@ -109,6 +113,16 @@ class Inspection:
     def committed(self) -> int:
         """The last index that its WAL shows to be committed; 0 without a WAL."""
         return max((min(stretch.commit, stretch.last) for stretch in self.stretches), default=0)
+
+    @property
+    def renewed_at(self) -> int | None:
+        """The Unix time in the last of Kubernetes's leases that its WAL has committed; None if there is none."""
+        renewals = Renewals()
+        with suppress(DataError):
+            for stretch in self.stretches:
+                for entry in stretch.between(self.committed - _ENTRIES_WITH_A_LEASE, self.committed):
+                    renewals.visit(entry.index, entry.term, entry.data)
+        return renewals.find_last(self.last[0], self.committed)
 
     def add_damage(self, sentence: str, starts: Start) -> None:
         """Record damage, and what it alone would mean for a start."""
