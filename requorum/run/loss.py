@@ -241,6 +241,8 @@ class Loss:
 
     def _describe_missing(self, missing: MissingWrites, *, with_answer: bool) -> str:
         is_salvage = self.unread is None
+        # A loss in the data that was read is certain, so it comes before the doubt about the rest.
+        known = "" if is_salvage or self.extent == "none" else self.known
         if missing.period is not None:
             is_headline = self._find_period() is not None and self._find_extent() == "unknown"
             answer = f"{missing.period.headline}." if with_answer or not is_headline else ""
@@ -248,9 +250,8 @@ class Loss:
             answer = ""  # Something else is lost.
         else:
             answer = self.known if is_salvage else "Any write that reached only the lost members is lost."
-            answer = f"Unknown. {answer}" if with_answer and self.extent != "some" else answer
-        known = "" if is_salvage or self.extent == "none" else self.known
-        return lines(f"{answer} {missing.evidence}".strip(), known, self.notes, *self.counts)
+            answer = f"Unknown. {answer}" if with_answer and not known and self.extent != "some" else answer
+        return lines(known, f"{answer} {missing.evidence}".strip(), self.notes, *self.counts)
 
     def _is_kept_history_whole(self) -> bool:
         return bool(self.why_none) and not self.earlier and not self.uninspected
