@@ -132,6 +132,8 @@ def assert_fully_readable(folder: Path, release: Release, status: Status) -> Non
             summaries.append(summary | {"allure results": sum(": account[" not in name for name in names)})
             assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
     then, now = summaries
+    if now["loss"]:  # No release has recorded a period.
+        assert now["loss"].pop("period") is None
     if RELEASES.index(release.commit) < RELEASES.index(NINTH):
         _correct_account(then, folder)
         _correct_lower_bound(then, now)
