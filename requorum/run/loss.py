@@ -250,7 +250,8 @@ class Loss:
             answer = ""  # Something else is lost.
         else:
             answer = self.known if is_salvage else "Any write that reached only the lost members is lost."
-            answer = f"Unknown. {answer}" if with_answer and not known and self.extent != "some" else answer
+            if with_answer and self.extent != "some":
+                answer = f"The rest is unknown. {answer}" if known else f"Unknown. {answer}"
         return lines(known, f"{answer} {missing.evidence}".strip(), self.notes, *self.counts)
 
     def _is_kept_history_whole(self) -> bool:
