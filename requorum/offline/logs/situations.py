@@ -468,10 +468,11 @@ SITUATIONS = (
         _VERDICT, ("too many learner members",), ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
-        "learner-behind", "A learner has not been promoted yet", ("in sync with leader", "rpc not supported for learner"),
+        "learner-behind", "A learner has not been promoted yet",
+        ("which is in sync with leader", "rpc not supported for learner"),
         "This is normal while a member joins. A learner refuses most requests, and can be promoted once it has caught up. "
         "If this continues, read the learner's own log. The plan shows whether it runs.",
-        _VERDICT, ("in sync with leader", "not supported for learner", "not yet been promoted from learner"),
+        _VERDICT, ("which is in sync with leader", "not supported for learner", "not yet been promoted from learner"),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(

@@ -469,3 +469,8 @@ def test_json(words: list[str], code: int, outcome: str, names: list[str]) -> No
     document = json.loads(result.stdout)
     assert (result.returncode, document["exit"], document["class"]) == (code, code, outcome)
     assert [situation["name"] for situation in document["situations"]] == names
+
+
+def test_a_late_read_index_is_not_about_a_learner() -> None:
+    line = b"ignored out-of-date read index response; local node read indexes queueing up and waiting to be in sync with leader"
+    assert "learner-behind" not in current_names(line)
