@@ -83,9 +83,7 @@ def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
     assert_outcome(requorum("check"), exit=1, outcome="failed", verdict="lost", says=[advice])
     refused = within(30, requorum("recover", "--survivor", lab3.host(lost_hosts(lab3)[0]).name))
     assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=["[survivor-"])
-    assert_outcome(
-        within(50, requorum("plan")), exit=0, outcome="plan", verdict="lost", says=["`requorum abort` undoes"]
-    )
+    assert_outcome(within(50, requorum("plan")), exit=0, outcome="plan", verdict="lost", says=["`abort` rolls back"])
     assert_recovered(lab3, within(60, requorum("recover", "-n", "2")), writes)
     assert_outcome(within(15, requorum("check")), exit=0, outcome="checks", verdict="healthy")
     assert_outcome(requorum("abort"), exit=0, outcome="aborted", verdict="healthy")
