@@ -13,6 +13,7 @@ from lab import Lab, checksums, wait, writer
 from lab.client import KeyValue
 from lab.parallel import in_parallel
 from lab.spec import Host
+from requorum.etcd.storage.backend import read_image
 from tests.rehearsal.runbook_runs import (
     HANGS,
     PROJECT,
@@ -122,6 +123,18 @@ def data_files(lab: Lab, directory: str = ".") -> list[str]:
     )
     assert all(len(hashes.split()) >= 2 for hashes in found), found
     return found
+
+
+def assert_databases_list_only_members(lab: Lab) -> None:
+    """Assert that each database lists the cluster's members, and no others. etcd 3.6 loads them from there."""
+    for host in lab.hosts:
+        lab.etcdctl(host, "snapshot", "save", "/root/members.db")
+        snapshot = lab.path_on(host, "/root/members.db")
+        db = read_image(snapshot.read_bytes())
+        snapshot.unlink()
+        listed = json.loads(lab.etcdctl(host, "member", "list", "-w", "json").stdout)["members"]
+        assert {member.id for member in db.members} == {member["ID"] for member in listed}, host.name
+        assert db.removed == (), host.name
 
 
 def kill_after(lab: Lab, where: str, *arguments: str) -> None:

@@ -17,6 +17,7 @@ from tests.rehearsal.restores import (
     KEYS,
     LATE_KEY,
     MOVED_ASIDE,
+    assert_databases_list_only_members,
     assert_refused,
     assert_restored,
     assert_succeeded,
@@ -74,6 +75,7 @@ def test_backup_total_loss_and_restore(past3: Lab, tmp_path: Path) -> None:
     assert_succeeded(done, "3 of 3 members", f"{keys} keys")
     assert keys <= done.summary["keys_after"] <= len(writer.read_all(past3, past3.hosts[0]))  # The witness writes too.
     assert_restored(past3, original)
+    assert_databases_list_only_members(past3)
     assert data_files(past3, MOVED_ASIDE) == old_data
 
     repeated = run_unchanged(past3, "--restore", str(backup))

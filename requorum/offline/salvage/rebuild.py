@@ -18,7 +18,7 @@ from requorum.etcd.bump import MARGIN
 from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
-from requorum.etcd.storage.detach import plan_emptying
+from requorum.etcd.storage.detach import keeps_old_members, plan_emptying, plan_forgetting_members
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.offline.backups.snapshot_file import SnapshotError, read_local
@@ -124,7 +124,7 @@ def _carry_out(
             notes.append(
                 f"etcd {etcd.version} replayed data of etcd {wrote}. To stay on {wrote}, name it with `--etcd`."
             )
-    result, alarms = clear_alarms(replace(result, etcd_version=wrote), into)
+    result, alarms = clear_old_state(replace(result, etcd_version=wrote), into)
     alarms.update(chosen.rescue.alarms if chosen.rescue else ())
     bump = 0
     if bump_above is not None:
@@ -138,14 +138,20 @@ def _carry_out(
     return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota, bump)
 
 
-def clear_alarms(result: Snapshot, into: Path) -> tuple[Snapshot, set[str]]:
-    """Return a database without alarms, and the kinds that it had. Only a file in `into` is changed. Raises OSError."""
+def clear_old_state(result: Snapshot, into: Path) -> tuple[Snapshot, set[str]]:
+    """Drop what a restore would wrongly keep: the alarms and, with the tools before etcd 3.5, the old members.
+
+    Returns the database, and the kinds of alarm that it had. Only a file in `into` is changed. Raises OSError.
+    """
     path = Path(result.local_path)
     kinds = {alarm.kind for alarm in read_local(path, read_db()).alarms}
-    if kinds:
-        if path.parent != into.absolute():
-            path = shutil.copyfile(path, into / "cleared.db")
-        edit_file(path, plan_emptying(b"alarm"))
+    plans = [plan_emptying(b"alarm")] if kinds else []
+    if keeps_old_members(result.etcd_version):
+        plans.append(plan_forgetting_members())
+    if plans and path.parent != into.absolute():
+        path = shutil.copyfile(path, into / "cleared.db")
+    for plan in plans:
+        edit_file(path, plan)
     return replace(result, local_path=str(path)), kinds
 
 

@@ -25,7 +25,7 @@ from requorum.offline.salvage.last_resort import list_uncertain, summarize
 from requorum.offline.salvage.local_etcd import LocalSandbox
 from requorum.offline.salvage.output import listing_beside, write_output
 from requorum.offline.salvage.paths import PathProvider
-from requorum.offline.salvage.rebuild import clear_alarms, list_losses, rebuild
+from requorum.offline.salvage.rebuild import clear_old_state, list_losses, rebuild
 from requorum.offline.salvage.sources import Replay, Sources, find_writer
 from requorum.remote import temp_directory
 from requorum.statefulset.data.copies import Copies
@@ -79,7 +79,7 @@ class Ingredients:
         """Write a snapshot without alarms or outdated keys of Patroni, once the image's etcd has tried it."""
         with temp_directory() as work, ExitStack() as cleanup:
             if self._as_it_is:
-                database, _ = clear_alarms(self._as_it_is, work)
+                database, _ = clear_old_state(self._as_it_is, work)
                 sandbox.try_out(database)
             else:
                 accepted = self.decisions | Decisions(accept_loss=bool(forecast.losses))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
+from requorum.hosts.diagnosis.preflight.requirements import restore_tool_version
 from requorum.hosts.facts.bump import Purpose, aside_id, bump_stage, is_swapping, staged_purpose, staging_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage, stage_of, staging_directory
@@ -76,6 +77,7 @@ def _stage_restore(facts: HostFacts, recovery: str, bump: Restore) -> list[Chang
             size=database_bytes(facts),
             bump=bump.bump,
             skip_hash_check=True,
+            tool_version=restore_tool_version(facts),
         )
     ]
 

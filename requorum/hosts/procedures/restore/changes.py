@@ -5,12 +5,16 @@
 
 from __future__ import annotations
 
+import base64
 import shlex
 from dataclasses import dataclass, replace
+from typing import cast
 
 from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
+from requorum.etcd.storage.detach import keeps_old_members, plan_forgetting_members
+from requorum.etcd.storage.errors import DataError
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
@@ -18,7 +22,10 @@ from requorum.hosts.changes.sandbox_restore import define_restore
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
+from requorum.remote import Remote
+from requorum.remote.probes.database import read_database
 from requorum.remote.sync import SET_SYNC_PROGRAM
+from requorum.run.change import ChangeFailedError, Shell, describe_failure
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
@@ -71,6 +78,8 @@ class StageRestore(ScriptChange):
     """The number to add to the revision, which is then marked as compacted."""
     skip_hash_check: bool = False
     """The file is a copy of a database, which has no checksum."""
+    tool_version: str = ""
+    """The version of the program that restores, if that is known to differ from `version`."""
 
     @property
     def seconds(self) -> float:
@@ -100,6 +109,26 @@ class StageRestore(ScriptChange):
             + shell_script("hosts/procedures/restore/stage.sh")
             + call("stage_restored_data", self.snapshot, self.size, self.user, options, *shlex.split(options))
         )
+
+    def do(self, shell: Shell) -> bool:
+        has_acted = super().do(shell)
+        if keeps_old_members(self.tool_version or self.version):
+            self._forget_old_members(shell)
+        return has_acted
+
+    def _forget_old_members(self, shell: Shell) -> None:
+        """Drop the old cluster's members from the staged database. etcd 3.6 would take them for current members."""
+        staged = f"{self.staging}.{Stage.STAGED.value}"
+        try:
+            edits = read_database(cast(Remote, shell), f"{staged}/member/snap", plan_forgetting_members())
+        except DataError:
+            return  # An earlier run has put the data in place. In any case, the cluster can serve with them.
+        arguments = [word for offset, data in edits for word in (offset, base64.b64encode(data).decode())]
+        functions = define_staging(self.staging) + shell_script("hosts/procedures/restore/stage.sh")
+        script = f"#: drop the old members from the staged database\n{functions}"
+        result = shell.run(script + call("edit_staged_database", *arguments), seconds=self.seconds, change=True)
+        if result.exit != 0:
+            raise ChangeFailedError(describe_failure(result))
 
     def after(self, facts: HostFacts) -> HostFacts:
         return at_stage(facts, self.staging, Stage.STAGED)

@@ -10,6 +10,7 @@ from requorum.etcd.snapshot import Snapshot, upload_path
 from requorum.hosts.changes.data_dir import CreateDataDir
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
+from requorum.hosts.diagnosis.preflight.requirements import restore_tool_version
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import has_restored_data, stage_of, staging_directory
 from requorum.hosts.launchers.runtimes.registry import runtime_of
@@ -44,6 +45,7 @@ def stage(
         snapshot.size,
         restore.bump,
         skip_hash_check=not snapshot.has_checksum,
+        tool_version=restore_tool_version(facts),
     )
     return [*create, change]
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The function of `StageRestore`. Needs staging.sh, `restore` and `rq_watch_size`.
-: "${part=}"
+# The functions of `StageRestore`. Needs staging.sh, `restore` and `rq_watch_size`.
+: "${part=}" "${staged=}"
 
 # Restore a snapshot into the staging directory. The remaining arguments are the options of
 # `snapshot restore`, and `options_line` is the same options as one text.
@@ -21,4 +21,17 @@ stage_restored_data() {
     # With this, a resumed run can tell whether the data was restored for the same cluster.
     printf '%s\n' "$options_line" > "$part/options" || return 1
     finish_staging "$user"
+}
+
+# Overwrite parts of the staged database. The arguments are pairs of an offset and bytes in base64.
+edit_staged_database() {
+    while [ $# -gt 0 ]; do
+        printf '%s' "$2" | base64 -d |
+            dd of="$staged/member/snap/db" seek="$1" oflag=seek_bytes conv=notrunc,nocreat,fsync status=none ||
+            return 1
+        shift 2
+    done
+    # Otherwise an abort would take the edit for a start of etcd.
+    database_state "$staged" > "$staged/database" || return 1
+    sync "$staged/database"
 }
