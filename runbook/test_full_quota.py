@@ -1,16 +1,19 @@
 """Repair a cluster whose database has reached its quota (NOSPACE), and raise the quota if --quota is given.
 
-Space is freed after the comparisons, which need old revisions, and before the joins, which copy the database.
+Step 47.26 alone defragments a healthy cluster. Otherwise, space is freed after the comparisons, which need old revisions,
+and before the joins, which copy the database.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import requorum.api as api
 from requorum.api import (
+    ANSWERS,
     FROM_SURVIVOR,
     Cluster,
+    Defragmentation,
     Executor,
     FreeSpace,
     Host,
@@ -18,6 +21,7 @@ from requorum.api import (
     RaiseQuota,
     Role,
     Roles,
+    Verdict,
     action,
     note,
     note_each,
@@ -27,6 +31,7 @@ from requorum.api import (
     require,
     role,
     step,
+    take_turns,
     uncorrected,
     wait_for,
     wait_for_members,
@@ -57,6 +62,13 @@ def compacting_survivor(roles: Roles) -> set[str]:
 def full_once_once(roles: Roles) -> tuple[str, ...]:
     """Select the control node, unless the database has room and only the alarm is left."""
     return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) and not FreeSpace.only_disarms(roles) else ()
+
+
+@role
+def defragmenting(roles: Roles) -> tuple[str, ...]:
+    """Select the control node, if the run only defragments a healthy cluster."""
+    is_healthy = roles.diagnosis.verdict is Verdict.HEALTHY
+    return roles.hosts(Role.CONTROL_NODE) if is_healthy and roles.diagnosis.to_defragment else ()
 
 
 @role
@@ -120,17 +132,13 @@ def test_compact(host: Host) -> None:
 @step(47.25, "Defragment the members, the leader last", on=full_once_once, when=FROM_SURVIVOR)
 def test_defragment(cluster: Cluster) -> None:
     """A member answers no request while it is defragmented, so each one must serve again before the next begins."""
-    members = FreeSpace(cluster.run).members
-    with precondition("every member is healthy", after=47.1, otherwise=PEER_ADVICE):
-        wait_for_members(cluster, lambda: unhealthy(cluster, members))
-    with action("defragment one member at a time") as executor:
-        for etcd in sorted(map(cluster.member, members), key=lambda one: is_leader(one.read_facts("api"))):
-            executor.apply(operations.space.defragment(etcd.surveyed))
-            if cluster.run.changes:
-                wait_until_healthy(etcd)
-    with postcondition("every member reports the size of its database"):
-        largest = max(cluster.member(name).status.db_bytes for name in members)
-        note(f"The database now has {largest / 1e6:.2f} MB.")
+    defragment_in_turns(cluster, FreeSpace(cluster.run).members)
+
+
+@step(47.26, "Defragment the healthy members, the leader last", on=defragmenting, when=ANSWERS)
+def test_defragment_healthy(cluster: Cluster) -> None:
+    """This changes no key, so it needs neither a marker nor a backup. A member that would gain little is left out."""
+    defragment_in_turns(cluster, cluster.diagnosis.members)
 
 
 @step(47.3, "Set the new member's quota", on=quota_new_members, when=FROM_SURVIVOR, parallel=True)
@@ -164,7 +172,8 @@ def test_disarm_nospace(host: Host, cluster: Cluster) -> None:
         "the cluster accepts writes", otherwise="If etcd reports that its space is exceeded, rerun with --quota SIZE."
     ):
         wait_until_writable(host.etcd)
-        note("The cluster accepts writes again.", topic="" if host.facts.api.is_healthy else "writable")
+        if not repair.is_early:
+            note("The cluster accepts writes again.", topic="" if host.facts.api.is_healthy else "writable")
     with postcondition("the task that keeps the quota from filling again is listed"):
         note_each([repair.describe_largest_keys(host.name, cluster.backup)], topic="manual-task")
 
@@ -183,6 +192,26 @@ def test_list_quota_task(cluster: Cluster) -> None:
 
 
 # The details of the steps above
+
+
+def defragment_in_turns(cluster: Cluster, members: Sequence[str]) -> None:
+    """Defragment the members that the diagnosis has chosen for their gain. Under the alarm, those are all of them."""
+    plan = cluster.diagnosis.plan(Defragmentation)
+
+    def verify(name: str) -> None:
+        wait_for_members(cluster, lambda: unhealthy(cluster, members))
+        wait_for(lambda: plan.check_result(name, cluster.member(name).read_facts("api").api.status), [])
+
+    with precondition("every member is healthy", after=47.1, otherwise=PEER_ADVICE):
+        wait_for_members(cluster, lambda: unhealthy(cluster, members))
+    with action("defragment one member at a time, and verify it", otherwise=PEER_ADVICE) as executor:
+        for name in take_turns(plan.names or members, lambda name: is_leader(cluster.member(name).read_facts("api"))):
+            executor.apply(operations.space.defragment(cluster.member(name).surveyed))
+            if cluster.run.changes:
+                verify(name)
+    with postcondition("every member reports the size of its database"):
+        largest = max(cluster.member(name).status.db_bytes for name in members)
+        note(f"The database now has {largest / 1e6:.2f} MB.")
 
 
 def restart_with_quota(

@@ -155,6 +155,7 @@ from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until
 from requorum.run.causes import Repairable
 from requorum.run.change import Change
 from requorum.run.executor import Executor
+from requorum.run.performance.defragmentation import Defragmentation, take_turns
 from requorum.run.performance.findings import Performance
 from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict

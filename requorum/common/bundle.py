@@ -28,6 +28,11 @@ def has_step_function(name: str) -> bool:
     return any(definition in file.read_bytes() for file in (ROOT / "runbook").glob("test_*.py"))
 
 
+def can_defragment() -> bool:
+    """Return whether the runbook can defragment a healthy cluster. A site's copy of an earlier one cannot."""
+    return has_step_function("defragmenting")
+
+
 def cache_directory() -> Path:
     """Return Requorum's directory in the user's cache, which may not exist. Nothing there is needed for a run."""
     return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")).absolute() / "requorum"

@@ -86,14 +86,17 @@ def command(
         to_revision=revision,
         undelete=_current.undelete if restore is None and to_revision is None else None,
         renew_certificates=_current.renew_certificates and not (snapshot or revision),
+        defragment=_current.defragment and not (snapshot or revision),
         identities=_current.identities or ((KEY_FILE,) if needs_key or snapshot.endswith(".age") else ()),
     ).command(mode)
 
 
-def plain(mode: str, decisions: Decisions = UNDECIDED, *, renew_certificates: bool = False) -> str:
+def plain(
+    mode: str, decisions: Decisions = UNDECIDED, *, renew_certificates: bool = False, defragment: bool = False
+) -> str:
     """Return the command for this run's cluster with these decisions in place of this run's own, ready to paste."""
     request = replace(_current, decisions=decisions, restore="", to_revision="", undelete=None)
-    return replace(request, renew_certificates=renew_certificates).command(mode)
+    return replace(request, renew_certificates=renew_certificates, defragment=defragment).command(mode)
 
 
 def instead(mode: str, decisions: Decisions) -> str:

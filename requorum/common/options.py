@@ -150,6 +150,7 @@ _TABLE = (
     _source("from-revision", "N", "take those keys from revision N", is_repeatable=True),
     _source("from-backup", "BACKUP", "take those keys from this snapshot or backup", is_repeatable=True),
     Option("renew-certificates", "", "renew certificates that expire within 30 days", "plan recover", "abort"),
+    Option("defragment", "", "free the unused space of a healthy cluster", "plan recover", "abort"),
     # Journals, plans and markers store the decisions in this order.
     _decision("lost", "HOST", "declare this host, or a member without one, lost", listed="plan recover abort"),
     _decision("survivor", "HOST", "keep this host's data"),

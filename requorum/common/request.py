@@ -60,6 +60,7 @@ class Request:
     """The revision to replay to: a number, `LATEST`, or `RESCUE` for --rescue."""
     undelete: UndeleteRequest | None = None
     renew_certificates: bool = False
+    defragment: bool = False
     restore_as_typed: str = ""
     """What advised commands repeat in place of `restore`, even in an abort."""
     identities: tuple[str, ...] = ()
@@ -105,6 +106,7 @@ class Request:
                 words += ["--rescue"] if self.to_revision == "rescue" else ["--to-revision", self.to_revision]
             words += self.undelete.arguments if self.undelete else []
             words += ["--renew-certificates"] if self.renew_certificates else []
+            words += ["--defragment"] if self.defragment else []
             words += identity_arguments(self.identities)
         return shlex.join(words) if mode == "checks" else f"{shlex.join(words)} {self.decisions}".rstrip()
 

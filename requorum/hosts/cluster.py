@@ -35,6 +35,7 @@ from requorum.plugin.steps.failure import Failure
 from requorum.plugin.untested_version import check_version
 from requorum.run.description import Descriptions
 from requorum.run.diagnosis import Diagnosis
+from requorum.run.performance.procedure import describe_defragmentation
 
 if TYPE_CHECKING:
     from requorum.run.cluster_status import ClusterStatus
@@ -70,6 +71,7 @@ class HostCluster(ManagedCluster[Run]):
     def _examine(self, console: Console, *, may_change: bool) -> None:
         """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""
         run = self.run
+        may_change = may_change and not run.request.defragment  # It must never turn into a recovery.
         with reporting_progress(run, console.write, console.status):
             inspection.examine(run, may_go_ahead=may_change)
             if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
@@ -122,7 +124,8 @@ class HostCluster(ManagedCluster[Run]):
     @property
     def procedures(self) -> Descriptions:
         procedures = Procedures(self.run)
-        return Descriptions(procedures.all, procedures.active, procedures.leading)
+        ordinary = Descriptions(procedures.all, procedures.active, procedures.leading)
+        return describe_defragmentation(self.run) or ordinary
 
     def targets(self, step: Step) -> Sequence[object]:
         return targets(self.run, step)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from requorum.common.problems import Problem
 from requorum.common.shell import assign, call, shell_script
+from requorum.common.wording import lines
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
 from requorum.k3s.commands import advise_on_quota, ask_gateway, format_block
 from requorum.k3s.copies import Copies
@@ -25,6 +27,7 @@ class ServerMember(Member):
     server: Server
     survey: Survey
     copies: Copies
+    is_managed = False
 
     def read_metrics(self) -> Metrics | None:
         server = self.server
@@ -50,13 +53,24 @@ class ServerMember(Member):
         return None
 
     def compact_command(self, revision: int) -> str:
-        return self._command("kv/compaction", json.dumps({"revision": str(revision), "physical": True}))
+        body = json.dumps({"revision": str(revision), "physical": True})
+        return format_block(self.name, [ask_gateway(self.server, "kv/compaction", body, _MAINTENANCE_SECONDS)])
 
-    def defragment_command(self) -> str:
-        return self._command("maintenance/defragment", "{}")
+    def check_room(self, needed: int) -> list[Problem]:
+        return []  # Each start of k3s needs that room too, so a check reports it already.
 
-    def _command(self, path: str, body: str) -> str:
-        return format_block(self.name, [ask_gateway(self.server, path, body, _MAINTENANCE_SECONDS)])
+    def advise_on_defragmenting(self, members: Sequence[Member]) -> str:
+        blocks = []
+        for member in sorted(members, key=lambda other: other.is_leader):
+            request = ask_gateway(
+                self.survey.servers[member.name], "maintenance/defragment", "{}", _MAINTENANCE_SECONDS
+            )
+            blocks.append(format_block(member.name, [request]))
+        return lines(
+            "Defragment one member at a time, in this order, which has the leader last. A member does not answer "
+            "meanwhile, and needs room on its disk for a second database.",
+            *blocks,
+        )
 
     def advise_on_quota(self, quota: int) -> str:
         return advise_on_quota(self.survey, quota)

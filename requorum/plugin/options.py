@@ -315,6 +315,7 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
         to_revision=revision,
         undelete=undelete,
         renew_certificates=_is_renewal(config, inventory),
+        defragment=_is_defragmentation(config, inventory),
         identities=tuple(map(str, identities)),
     )
     return request, with_decisions(inventory.with_identities(identities), decisions)
@@ -433,6 +434,26 @@ def _is_renewal(config: pytest.Config, inventory: Inventory) -> bool:
     else:
         return True
     raise usage_error(f"--renew-certificates {fault}", "Nothing was changed.")
+
+
+def _is_defragmentation(config: pytest.Config, inventory: Inventory) -> bool:
+    """Return whether --defragment is given. An abort ignores it. Raises UsageError."""
+    if config.option.abort or not config.option.defragment:
+        return False
+    others = ["restore", "to-revision", "rescue", "renew-certificates", *UNDELETE_OPTIONS]
+    others += [option.name for option in DECISIONS]
+    if inventory.kind not in ("hosts", "statefulset"):
+        fault = (
+            "does not apply to k3s or RKE2, which defragment their database when they start. "
+            "Restart the service on one server at a time."
+        )
+    elif given := [name for name in others if OPTIONS[name].values_in(config.option)]:
+        fault = f"cannot be combined with --{given[0]}. Defragment in a run of its own."
+    elif not bundle.can_defragment():
+        fault = f"needs a newer runbook/{bundle.QUOTA_STEPS}. Update your copy of the runbook."
+    else:
+        return True
+    raise usage_error(f"--defragment {fault}", "Nothing was changed.")
 
 
 def _is_revision(text: str) -> bool:

@@ -125,6 +125,8 @@ class Diagnosis:
     """The repairs that the run makes or rolls back."""
     to_start: tuple[str, ...] = ()
     """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
+    to_defragment: tuple[str, ...] = ()
+    """The members that are defragmented while clients write."""
     plans: tuple[object, ...] = ()
     """What the procedures have found and decided: at most one value of each type. See `plan`."""
 
@@ -174,7 +176,9 @@ class Diagnosis:
         """Whether there is something to do, and it may be done."""
         if not self.may_continue:
             return False
-        # These two verdicts do not imply any work, so what was planned decides.
+        # These three verdicts do not imply any work, so what was planned decides.
+        if self.verdict is Verdict.HEALTHY:
+            return bool(self.to_defragment)
         if self.verdict is Verdict.UNDELETE:
             return bool(self.repairs)
         if self.verdict is Verdict.RESTARTABLE:

@@ -13,6 +13,7 @@ from requorum.plugin.steps.performance import verify_size, verify_speed
 from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step
 from requorum.plugin.steps.waiting import wait_for, wait_until
 from requorum.run.backup.newest import inspect_newest_backup
+from requorum.run.performance.defragmentation import Defragmentation, take_turns
 from requorum.statefulset.access.client_certificates import list_expired_clients
 from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.changes.files import CHECKSUMS
@@ -29,6 +30,7 @@ __all__ = [
     "ALWAYS",
     "CHECKSUMS",
     "UNDELETE",
+    "Defragmentation",
     "On",
     "PodHost",
     "StatefulSet",
@@ -50,6 +52,7 @@ __all__ = [
     "save_snapshot",
     "skip",
     "step",
+    "take_turns",
     "verify_certificates",
     "verify_size",
     "verify_speed",

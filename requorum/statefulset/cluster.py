@@ -27,6 +27,7 @@ from requorum.run.cluster_status import ClusterStatus, list_expiries, status_wit
 from requorum.run.description import Descriptions
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.earlier_runs import outline_earlier_runs
+from requorum.run.performance.procedure import describe_defragmentation
 from requorum.statefulset.access.lock import ABANDONED_SECONDS, LockState
 from requorum.statefulset.access.permissions import TO_CHECK, TO_READ_DATA, TO_RECOVER, require_access
 from requorum.statefulset.access.service_account import prefer_service_account
@@ -124,7 +125,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
             undelete = Undelete(self.run)
             return Descriptions([undelete], [undelete], undelete)
         procedure = Rollback(self.run) if self.run.mode == "abort" else Recovery(self.run)
-        return Descriptions([procedure], [procedure], procedure)
+        return describe_defragmentation(self.run) or Descriptions([procedure], [procedure], procedure)
 
     def targets(self, step: Step) -> Sequence[object]:
         return self.run.hosts(step.on) if self.procedures.leading.selects(step.when) else ()

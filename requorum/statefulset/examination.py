@@ -29,7 +29,7 @@ from requorum.statefulset.performance import with_performance
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
 from requorum.statefulset.rules.causes import find_pod_cause
 from requorum.statefulset.rules.clocks import check_clocks
-from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
+from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes, find_faults
 from requorum.statefulset.rules.missing_writes import add_missing_writes
 from requorum.statefulset.rules.traps import find_unknown_settings
 from requorum.statefulset.rules.work import Work
@@ -62,6 +62,8 @@ def examine_statefulset(run: StatefulSetRun) -> None:
         losses, _ = compare_with_backups(run)
         run.diagnosis = run.current_diagnosis.refused(losses)
     run.diagnosis = with_performance(run)
+    if run.work.is_nearly_full:
+        run.diagnosis = run.current_diagnosis.refused(_check_local_room(run, run.work))
     run.session.temporary.dismiss()
     diagnosis = run.current_diagnosis
     if not diagnosis.problems:
@@ -101,7 +103,7 @@ def _adopt_survey(run: StatefulSetRun, survey: Survey) -> None:
 
 
 def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
-    if run.mode == "checks":
+    if run.mode == "checks" or (run.request.defragment and find_faults(survey)):
         return diagnose_without_volumes(survey)
     if run.mode == "abort":
         return diagnose_without_volumes(survey).with_plan(plan_rollback(survey))

@@ -11,6 +11,7 @@ from requorum.common.problems import Problem, RefusalError
 from requorum.common.threads import map_concurrently
 from requorum.common.wording import Lasting
 from requorum.etcd.api.client import PROBE
+from requorum.etcd.api.responses import Status
 from requorum.offline.salvage.inspection.space import advise_on_writers
 from requorum.plugin.steps.assertions import require
 from requorum.remote.testinfra import TestinfraHost
@@ -228,6 +229,13 @@ class StatefulSet:
                 full.append(name)
         return full
 
+    def status(self, member: str) -> Status:
+        return self._etcdctl(member).status()
+
+    def is_leader(self, member: str) -> bool:
+        status = self.status(member)
+        return status.leader == status.member_id
+
     def alarms(self) -> list[str]:
         return list(self._etcdctl(self.work.kept[0]).status().errors)
 
@@ -242,8 +250,7 @@ class StatefulSet:
     @property
     def was_writable(self) -> bool:
         """Clients could write before this run, and it has not stopped them."""
-        has_alarm = self.work.frees_space or self.work.disarms_corrupt
-        return bool(self.survey.serving) and not self.work.stops_all and not has_alarm
+        return bool(self.survey.serving) and not self.work.stops_all and not self.work.disarms
 
     def check_rollback(self) -> Sequence[Problem]:
         return plan_rollback(self._read_objects()).problems

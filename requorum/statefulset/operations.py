@@ -150,7 +150,13 @@ class Operations:
             PassNoReturn(CONTROL_NODE, self._workload),
             Maintain(kept[0], self._workload, "compact", size),
         ]
-        return changes + [Maintain(name, self._workload, "defrag", size) for name in kept]
+        if not self.run.work.is_nearly_full:  # Otherwise clients write, and a later step verifies each member.
+            for name in kept:
+                changes += self.defragment(name)
+        return changes
+
+    def defragment(self, member: str) -> list[Change]:
+        return [Maintain(member, self._workload, "defrag", self.run.database_size)]
 
     def disarm(self) -> list[Change]:
         return [Maintain(self.run.work.kept[0], self._workload, "alarm disarm", 0)]

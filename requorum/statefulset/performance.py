@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from requorum.common.problems import RefusalError
+from requorum.common.problems import Problem, RefusalError
 from requorum.etcd.api.metrics import Metrics
 from requorum.etcd.api.responses import denial_in
 from requorum.etcd.api.timeouts import has_timed_out
@@ -16,11 +16,14 @@ from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.assessment import add_performance, measure_performance
 from requorum.run.performance.clients import LATE_SECONDS
 from requorum.run.performance.facts import COMMIT_SECONDS, QUICK_SECONDS, Member, count_commit, parse_election_timeout
+from requorum.run.verdict import Verdict
 from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.metrics import MetricsReader
 from requorum.statefulset.facts.survey import Replica
 from requorum.statefulset.rules.quota import find_quota
 from requorum.statefulset.rules.rollout import advise_on_quota
+from requorum.statefulset.rules.traps import check_volume_room
+from requorum.statefulset.rules.work import Work
 from requorum.statefulset.run import StatefulSetRun
 
 _MAINTENANCE_SECONDS = 600
@@ -67,8 +70,14 @@ class PodMember(Member):
     def compact_command(self, revision: int) -> str:
         return self.etcdctl.advise("compact", "--physical", str(revision), seconds=_MAINTENANCE_SECONDS)
 
-    def defragment_command(self) -> str:
-        return self.etcdctl.advise("defrag", seconds=_MAINTENANCE_SECONDS)
+    def check_room(self, needed: int) -> list[Problem]:
+        if self.run.mode == "checks":  # Reading a volume takes a pod.
+            return []
+        try:
+            room = self.run.inspector.rooms([self.replica]).get(self.name)
+        except RefusalError as refusal:
+            return list(refusal.problems)
+        return check_volume_room(self.replica, room, needed, "the defragmented database") if room else []
 
     def advise_on_quota(self, quota: int) -> str:
         return advise_on_quota(self.run.survey, quota)
@@ -110,5 +119,15 @@ def with_performance(run: StatefulSetRun) -> Diagnosis:
         )
         running.append(member)
     given_up = () if survey.marker else run.inventory.decisions.replace
-    performance = measure_performance(run, running, stops_running=bool(given_up))
-    return add_performance(run, run.current_diagnosis, performance, given_up)
+    # An interrupted repair may not have made room yet.
+    only_finishes = run.acts and run.work == Work(kept=tuple(survey.replicas)) and not run.request.defragment
+    performance = measure_performance(run, running, stops_running=bool(given_up), only_finishes=only_finishes)
+    diagnosis = run.current_diagnosis
+    if performance.relief and performance.relief.compacts:
+        work = replace(run.work, frees_space=True, is_nearly_full=True)
+        diagnosis = diagnosis.with_plan(work)
+        if diagnosis.verdict is Verdict.HEALTHY:
+            diagnosis = replace(
+                diagnosis, verdict=Verdict.DEGRADED, meaning="The cluster has quorum, but needs a repair."
+            )
+    return add_performance(run, diagnosis, performance, given_up)

@@ -16,6 +16,8 @@ from requorum.etcd.snapshot import LATEST
 from requorum.run.description import REASON, Description, Item
 from requorum.run.diagnosis import RollbackPlan
 from requorum.run.patroni.rules import make_plan
+from requorum.run.performance.defragmentation import Defragmentation
+from requorum.run.performance.procedure import describe_turns
 from requorum.run.roles import REJOINS, REPAIR_ROLE
 from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
@@ -98,11 +100,15 @@ class Recovery(Description[StatefulSetRun]):
                 "Compact",
                 f"All old revisions are dropped before the {self.terms.noun}, to make room below the quota.",
             )
-        if self.run.compacts:
+        if work.is_nearly_full:
+            yield "Compact", "All old revisions are dropped. Every key keeps its current value."
+        elif self.run.compacts:
             yield "Compact", "All old revisions are dropped, and one member at a time is defragmented."
         elif work.frees_space:
             yield "Quota", "The database is well below its quota now, so the history is kept."
-        if work.frees_space or work.disarms_corrupt:
+        if self.run.current_diagnosis.to_defragment:
+            yield from describe_turns(self.run.current_diagnosis.plan(Defragmentation))
+        if work.disarms:
             yield "Disarm", "The alarm that blocks writes."
         for replacement in work.replacements:
             yield "Replace", f"{replacement.pod}. {replacement.reason}"

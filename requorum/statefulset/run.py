@@ -63,6 +63,8 @@ class On(str, Enum):
     """The control node, if members are replaced or removed."""
     QUOTA_ONCE = "quota"
     """The control node, if the database is compacted."""
+    DEFRAGMENT_ONCE = "defragment"
+    """The control node, if members are defragmented while clients write."""
     ALARM_ONCE = "alarm"
     """The control node, if an alarm is disarmed."""
     RETENTION_ONCE = "retention"
@@ -187,6 +189,8 @@ class StatefulSetRun(BaseRun):
         """The serving members have to drop their old revisions before the NOSPACE alarm can be disarmed."""
         if not self.work.frees_space:
             return False
+        if self.work.is_nearly_full:
+            return True
         return self.work.rebuild is not None or not is_alarm_leftover(self.survey, self.database_size)
 
     @property
@@ -226,6 +230,7 @@ class StatefulSetRun(BaseRun):
             is_healthy = self.current_diagnosis.verdict is Verdict.HEALTHY
             return roles | {On.READINESS_ONCE: is_healthy and self.mode == "preconditions"}
         roles[On.ACTS_ONCE] = True
+        roles[On.DEFRAGMENT_ONCE] = bool(self.current_diagnosis.to_defragment)
         if self.request.undelete:
             return roles | {On.SERVING_SOURCE: [self.current_diagnosis.survivor]}
         if self.mode == "abort" and self.has_moved_files:
@@ -239,7 +244,7 @@ class StatefulSetRun(BaseRun):
         roles[On.AGREEMENT_ONCE] = work.repairs or not work.stops_all
         roles[On.DISCARD_ONCE] = bool(self.discarding_pods)
         roles[On.QUOTA_ONCE] = self.compacts
-        roles[On.ALARM_ONCE] = work.frees_space or work.disarms_corrupt
+        roles[On.ALARM_ONCE] = work.disarms
         if work.repairs and not work.forecast:
             is_serving = self.survey.replicas[work.kept[0]].is_serving and not work.stops_all
             roles[On.SERVING_SOURCE if is_serving else On.STARTED_SOURCE] = work.kept[:1]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from requorum.statefulset.api import (
     ACTS,
+    ALWAYS,
+    Defragmentation,
     On,
     PodHost,
     StatefulSet,
@@ -13,6 +15,7 @@ from requorum.statefulset.api import (
     precondition,
     save_snapshot,
     step,
+    take_turns,
     wait_for,
     wait_until,
 )
@@ -46,6 +49,27 @@ def test_free_space(statefulset: StatefulSet) -> None:
         executor.apply(statefulset.operations.free_space())
     with postcondition("every database is below its quota", otherwise="Raise the quota in the StatefulSet, and rerun."):
         wait_for(statefulset.over_quota, [])
+
+
+@step(51.5, "Defragment the members, the leader last", on=On.DEFRAGMENT_ONCE, when=ALWAYS)
+def test_defragment(statefulset: StatefulSet) -> None:
+    """Clients keep writing, so every member must serve again before the next one begins."""
+    plan = statefulset.run.current_diagnosis.plan(Defragmentation)
+    members = statefulset.work.kept
+
+    def verify(name: str) -> None:
+        wait_for(lambda: statefulset.check_serving(members), [], statefulset.start_seconds)
+        wait_for(lambda: plan.check_result(name, statefulset.status(name)), [])
+
+    with precondition("every member serves"):
+        wait_for(lambda: statefulset.check_serving(members), [])
+    with action("defragment one member at a time, and verify it") as executor:
+        for name in take_turns(plan.names, statefulset.is_leader):
+            executor.apply(statefulset.operations.defragment(name))
+            if statefulset.run.changes:
+                verify(name)
+    with postcondition("the members serve the same data"):
+        wait_for(lambda: statefulset.check_agreement(members), [], timeout=60)
 
 
 @step(52, "Disarm the alarm", on=On.ALARM_ONCE, when=ACTS)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 
 import pytest
 
@@ -15,6 +16,8 @@ from requorum.etcd.api.metrics import RoundTrips, parse_metrics
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import write_conf
 from tests.rehearsal.k3s_clusters import Cluster, Operator, read_blocks
+from tests.rehearsal.killed_runs import changes
+from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, written
 from tests.rehearsal.steady_load import SteadyLoad
 
@@ -170,6 +173,14 @@ def fill_to(lab: Lab, share: float) -> None:
             clients[0].put(b"/app/blob", b"x" * (2000 + int(missing) // 40))
 
 
+def limit_quota(lab: Lab) -> None:
+    for host in lab.hosts:
+        write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", str(QUOTA))
+    restart = f"{lab.runtime.stop} && {lab.runtime.start}"
+    in_parallel(lambda host: lab.run(host, restart), lab.hosts)
+    lab.wait_healthy()
+
+
 def read_size(client: Client) -> int:
     client.call("/maintenance/hash")  # This commits the backend, whose size is then current.
     return client.database_bytes()
@@ -179,28 +190,69 @@ def read_size(client: Client) -> int:
 def test_the_printed_commands_make_room(labs: Labs, topology: str) -> None:
     lab = labs(topology=topology)
     writes = written(lab, 20)
-    for host in lab.hosts:
-        write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", str(QUOTA))
-    restart = f"{lab.runtime.stop} && {lab.runtime.start}"
-    in_parallel(lambda host: lab.run(host, restart), lab.hosts)
-    lab.wait_healthy()
+    limit_quota(lab)
 
     fill_to(lab, 0.82)
     warned = run(lab, "checks/")
     assert ({code for code, _ in findings(warned, "warning")}, warned.exit) == ({"quota-nearly-full"}, 0)
+    assert "[quota-nearly-full]" in warned.flat
+    [compaction] = read_blocks(warned.output)[:1]
+    lab.run(compaction.host, compaction.lines[0])
+    kill_after(lab, "Defragment", "--defragment")
+    assert_outcome(run(lab, "--defragment"), exit=0, outcome="recovered", verdict="healthy")
+    assert findings(run(lab, "checks/"), "failure", "warning") == set()
+
     fill_to(lab, 0.951)
     failed = run(lab, "checks/")
     assert ({code for code, _ in findings(failed, "failure")}, failed.exit) == ({"quota-nearly-full"}, 1)
     assert re.search(r"or 1[456] MB after a compaction", failed.flat)
-
-    blocks = read_blocks(failed.output)[:4]
-    with closing(lab.client(blocks[-1].host)) as client:
-        status = client.call("/maintenance/status")
-    assert status["leader"] == status["header"]["member_id"]
-    for block in blocks:
-        lab.run(block.host, "\n".join(block.lines))
+    kill_after(lab, "Defragment")
+    done = run(lab)
+    print(done.output)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["drop all old revisions"])
     assert findings(run(lab, "checks/"), "failure", "warning") == set()
     assert_cluster_complete(lab, writes)
+
+
+def test_the_past_is_defragmented_once(past3: Lab) -> None:
+    writes = written(past3, 20)
+    leave_free_pages(past3)
+    before = pids(past3)
+    planned = run(past3, "--plan", "--defragment")
+    assert_outcome(planned, exit=0, outcome="plan", verdict="healthy", says=["3 changes"])
+    done = run(past3, "--defragment")
+    print(done.output)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="healthy")
+    defragmented = [change.host for change in changes(done)]
+    assert len(set(defragmented)) == len(defragmented) == 3
+    with closing(past3.client(defragmented[-1])) as client:
+        status = client.call("/maintenance/status")
+    assert status["leader"] == status["header"]["member_id"]
+    assert int(status["dbSize"]) < 50 << 20
+
+    again = run(past3, "--defragment")
+    print(again.output)
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=["No member is worth defragmenting"])
+    assert (changes(again), pids(past3)) == ([], before)
+    assert_cluster_complete(past3, writes)
+
+
+def leave_free_pages(lab: Lab) -> None:
+    """Write a little more than is worth defragmenting under the default quota, and compact it away."""
+    with closing(lab.client(lab.hosts[0], 60)) as client:
+        for _ in range(115):
+            client.put(b"/app/blob", b"x" * 1_000_000)
+        client.put(b"/app/blob", b"x")
+        revision = client.call("/maintenance/status")["header"]["revision"]
+        client.call("/kv/compaction", revision=revision, physical=True)
+    for host in lab.hosts:
+        with closing(lab.client(host, 60)) as client:
+            wait.until(partial(has_free_pages, client), "free pages", 60, 0.2)
+
+
+def has_free_pages(client: Client) -> bool:
+    client.put(b"/app/blob", b"x")  # Pages are released by a later commit.
+    return int(client.call("/maintenance/status")["dbSizeInUse"]) < read_size(client) - 110_000_000
 
 
 @pytest.mark.full

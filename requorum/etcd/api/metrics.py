@@ -16,6 +16,7 @@ _OWN_GAUGES = {
     "has_leader": "etcd_server_has_leader",
     "leader_changes": "etcd_server_leader_changes_seen_total",
     "bytes_in_use": "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "compact_revision": "etcd_debugging_mvcc_compact_revision",
     "quota": "etcd_server_quota_backend_bytes",
     "resident_bytes": "process_resident_memory_bytes",
     "cpu_seconds": "process_cpu_seconds_total",
@@ -99,6 +100,7 @@ class Metrics:
     has_leader: float | None = None
     leader_changes: float | None = None
     bytes_in_use: float | None = None
+    compact_revision: float | None = None
     quota: float | None = None
     resident_bytes: float | None = None
     cpu_seconds: float | None = None

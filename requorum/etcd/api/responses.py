@@ -72,6 +72,8 @@ class Status:
     etcd 3.2 and 3.3 omit them from the status. With quorum, `alarm list` is used instead. Without it, they are only in
     the database.
     """
+    bytes_in_use: int = 0
+    """The part of `db_bytes` that a defragmentation keeps; 0 before etcd 3.4."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +151,7 @@ def parse_status(output: str) -> Status:
             db_bytes=int(status.get("dbSize", 0)),
             is_learner=bool(status.get("isLearner", False)),
             errors=tuple(str(error) for error in status.get("errors") or ()),
+            bytes_in_use=int(status.get("dbSizeInUse", 0)),
         )
     except (ValueError, KeyError, TypeError, IndexError) as error:
         raise ValueError(f"expected an endpoint status in JSON, found {output[:200]!r} ({error})") from None

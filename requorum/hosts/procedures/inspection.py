@@ -38,6 +38,8 @@ from requorum.inventory.amend import advise_hosts_block
 from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.run.performance.assessment import add_performance
+from requorum.run.performance.findings import Relief
+from requorum.run.performance.procedure import describe_defragmentation
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
@@ -62,10 +64,12 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
     """
     for procedure in Procedures(run).all:
         procedure.prepare()
+    run.local_state.put(Relief())  # What an earlier survey has measured must not decide this one's verdict.
     notes = _survey_until_settled(run, may_go_ahead)
     performance = measure_members(run)
     corrections = (correct_activities(run, performance), correct_positions(run, performance))
-    if any(corrections):
+    relief = run.local_state.put(performance.relief or Relief())
+    if any(corrections) or relief.compacts:
         run.adopt(give_verdict(run))
     if _may_use_sandbox(run) and any(procedure.try_copies() for procedure in Procedures(run).all):
         run.adopt(give_verdict(run))
@@ -102,7 +106,7 @@ def _survey_until_settled(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
 def _may_use_sandbox(run: Run) -> bool:
     # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
     may_lock = run.lock is not None and not locks.holders(run) and not check_reports(run)
-    return run.mode == "recovery" and may_lock
+    return run.mode == "recovery" and may_lock and not run.request.defragment
 
 
 def _try_out(run: Run) -> bool:
@@ -290,7 +294,7 @@ def record_survey(run: Run) -> None:
         found = run.current_diagnosis
         if not continued and (store := describe_store(run.reached, "" if found.restore else found.survivor)):
             run.journal.add(store)
-    for procedure in Procedures(run).all:
+    for procedure in (describe_defragmentation(run) or Procedures(run)).all:
         for record in procedure.records():
             run.journal.add(record)
 

@@ -9,12 +9,14 @@ from dataclasses import dataclass
 
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
+from requorum.common.problems import Problem
 from requorum.common.shell import assign, call, shell_script
 from requorum.common.wording import command, lines
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, running_quota
+from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import Process
@@ -64,14 +66,11 @@ class HostMember(Member):
             return self.measure_usage(self.remote, self.facts).size
         return None
 
+    def check_room(self, needed: int) -> list[Problem]:
+        return check_space(self.facts, [Use("data", needed, "the defragmented database")])
+
     def compact_command(self, revision: int) -> str:
-        return self._command(f"compact --physical {revision}")
-
-    def defragment_command(self) -> str:
-        return self._command("defrag")
-
-    def _command(self, arguments: str) -> str:
-        arguments += " --command-timeout=10m"
+        arguments = f"compact --physical {revision} --command-timeout=10m"
         if self.user:
             arguments += f" --user={shlex.quote(self.user)}"
         return lines(f"On {self.name}, as root:", etcdctl(self.facts.conf, arguments, self._find_etcdctl()))

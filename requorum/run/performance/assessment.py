@@ -17,10 +17,11 @@ from requorum.etcd.storage.membership import quorum_of
 from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.earlier_runs import read_previous_check
+from requorum.run.performance.defragmentation import explain_unhealthy, plan_defragmentation
 from requorum.run.performance.facts import Member, Observed
-from requorum.run.performance.findings import Performance
+from requorum.run.performance.findings import Performance, Relief, with_code
 from requorum.run.performance.observation import observe
-from requorum.run.performance.quota import judge_size, quota_of
+from requorum.run.performance.quota import judge_size, list_databases, quota_of
 from requorum.run.performance.speed import MINIMUM_SECONDS, MINIMUM_SYNCS, Period, judge_speed
 from requorum.run.verdict import Verdict
 
@@ -40,12 +41,15 @@ _SYMPTOMS = frozenset(
 """The problems that say only that a running member does not serve. Their remedies do not fit a slow one."""
 
 
-def measure_performance(run: BaseRun, running: Sequence[Member], *, stops_running: bool = False) -> Performance:
+def measure_performance(
+    run: BaseRun, running: Sequence[Member], *, stops_running: bool = False, only_finishes: bool = False
+) -> Performance:
     """Observe and judge the members, unless that would only delay the end of an outage. Then return an empty result.
 
     Args:
         running: The members whose process runs on their own data.
         stops_running: The diagnosis restarts or gives up one of these, although its data is not at fault.
+        only_finishes: The cluster is healthy, except for the marker of an interrupted run.
     """
     if not running or not _is_worth_observing(run, running, stops_running=stops_running):
         return Performance()
@@ -58,13 +62,22 @@ def measure_performance(run: BaseRun, running: Sequence[Member], *, stops_runnin
     }
     speed = judge_speed(cluster, periods)
     serving = [observed for observed in cluster if observed.member.is_serving]
-    is_whole = run.current_diagnosis.verdict is Verdict.HEALTHY and len(serving) == len(cluster)
+    is_healthy = run.current_diagnosis.verdict is Verdict.HEALTHY or only_finishes
+    is_whole = is_healthy and len(serving) == len(cluster)
     # A defragmentation on a slow disk would turn a warning into an outage.
     has_slow_member = bool(speed.failures or Performance(speed=speed).on_slow_disks)
-    size = judge_size(serving, may_stall=is_whole and not has_slow_member) if serving else Performance().size
+    may_stall = is_whole and not has_slow_member
+    databases = list_databases(serving, is_requested=run.request.defragment)
+    size, relief = judge_size(databases, may_stall=may_stall) if serving else (Performance().size, None)
+    if run.request.defragment:
+        # A member without a status would be missing from the count of the voters.
+        is_known = len(databases) == len(run.current_diagnosis.members)
+        relief = Relief(plan_defragmentation(databases)) if may_stall and is_known else None
+    elif run.mode not in ("plan", "recovery") or run.request.renew_certificates:
+        relief = None
     members = tuple(_summarize(observed, periods.get(observed.name)) for observed in cluster)
     too_slow = {problem.host for problem in speed.failures} & {observed.name for observed in serving}
-    return Performance(members, speed, size, frozenset(too_slow))
+    return Performance(members, speed, size, frozenset(too_slow), relief)
 
 
 def _is_worth_observing(run: BaseRun, running: Sequence[Member], *, stops_running: bool) -> bool:
@@ -124,6 +137,9 @@ def add_performance(
     Args:
         given_up: The members with intact data that the diagnosis gives up, only because the operator asks for it.
     """
+    if run.request.defragment and performance.relief is None and not _is_only_slow(diagnosis, performance):
+        # The advice of any other problem is meant for a recovery, which this run must never turn into.
+        return replace(diagnosis, problems=(), advice=()).refused([explain_unhealthy()])
     if not performance.members:
         return diagnosis
     run.journal.add(performance.as_record())
@@ -140,13 +156,35 @@ def add_performance(
     failures = [*slow, *performance.size.failures]
     warnings = [*performance.speed.having("warning"), *performance.size.having("warning")]
     diagnosis = diagnosis.refused(_check_given_up(performance, given_up))
+    if run.request.defragment or performance.relief:
+        diagnosis = _add_relief(diagnosis, performance)
+        failures = []
+        warnings = performance.speed.having("warning") if diagnosis.may_continue else []
+        for problem in performance.size.having("failure", "warning"):
+            # A run that makes room must not advise doing so.
+            warnings.append(replace(problem, remedy="") if diagnosis.acts else problem)
     if diagnosis.acts:
         warnings = [*failures, *warnings]
     else:
         diagnosis = diagnosis.refused(failures)
+    warnings = [with_code(problem) for problem in warnings]
     for problem in warnings:  # Allure shows no evidence of a verdict, but it does show notes.
         run.journal.add(Noted("", problem.host, str(replace(problem, host=""))))
     return replace(diagnosis, proof=(*diagnosis.proof, *map(str, warnings)))
+
+
+def _is_only_slow(diagnosis: Diagnosis, performance: Performance) -> bool:
+    return diagnosis.verdict is Verdict.HEALTHY and bool(performance.speed.failures or performance.on_slow_disks)
+
+
+def _add_relief(diagnosis: SomeDiagnosis, performance: Performance) -> SomeDiagnosis:
+    """Return the diagnosis with the defragmentation. A deployment adds a compaction to its repair of a full quota."""
+    if performance.relief is None:
+        return diagnosis.refused(performance.speed.having("failure", "warning"))
+    if not diagnosis.may_continue:
+        return diagnosis
+    plan = performance.relief.defragmentation
+    return replace(diagnosis, to_defragment=plan.names).with_plan(plan).refused(plan.obstacles)
 
 
 def _without_symptoms(diagnosis: SomeDiagnosis, explained: set[str]) -> SomeDiagnosis:

@@ -5,9 +5,14 @@ from __future__ import annotations
 import re
 import statistics
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import ClassVar
 
+from requorum.common import invocation
+from requorum.common.problems import Problem
 from requorum.common.shell import call, shell_script
+from requorum.common.wording import command, lines
 from requorum.etcd.api.metrics import Durations, Metrics, RoundTrips
 from requorum.etcd.api.responses import Status
 from requorum.etcd.api.timeouts import has_timed_out
@@ -31,6 +36,8 @@ class Member(ABC):
     """Its election timeout; None if that is unknown."""
     quota: int | None
     """The quota according to its settings, in case its metrics lack it."""
+    is_managed: ClassVar[bool] = True
+    """Requorum makes the changes itself, instead of printing their commands."""
 
     @abstractmethod
     def read_metrics(self) -> Metrics | None:
@@ -53,8 +60,12 @@ class Member(ABC):
         """Return the lines that tell the operator how to compact the history through this member."""
 
     @abstractmethod
-    def defragment_command(self) -> str:
-        """Return the lines that tell the operator how to defragment this member."""
+    def check_room(self, needed: int) -> list[Problem]:
+        """Return a problem if its disk is known to lack the room for a defragmented database of this size."""
+
+    def advise_on_defragmenting(self, members: Sequence[Member]) -> str:
+        """Return the lines that tell the operator how to defragment these members of its cluster."""
+        return lines("To defragment one member at a time, run:", command(invocation.plain("recovery", defragment=True)))
 
     @abstractmethod
     def advise_on_quota(self, quota: int) -> str:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 from requorum.audit.journal.records import MemberMeasured, PerformanceFinding, PerformanceMeasured, Severity
 from requorum.common.problems import Problem
+from requorum.run.performance.defragmentation import Defragmentation
 
 DISK_SLOW = "disk-slow"
 LINK_SLOW = "link-slow"
@@ -35,8 +36,24 @@ class Findings:
     @property
     def remarks(self) -> list[str]:
         """The findings that fail no check, in words."""
-        warnings = [f"Warning: {problem}" for problem in self.having("warning")]
+        warnings = [f"Warning: {with_code(problem)}" for problem in self.having("warning")]
         return [*warnings, *map(str, self.having("note"))]
+
+
+def with_code(warning: Problem) -> Problem:
+    """Return a warning whose summary shows its code, so that the operator can look it up."""
+    return replace(warning, summary=f"[{warning.code}] {warning.summary}")
+
+
+@dataclass(frozen=True)
+class Relief:
+    """How a serving cluster gets room below its quota."""
+
+    defragmentation: Defragmentation = field(default_factory=Defragmentation)
+    compacts: bool = False
+    """The history has to be dropped first."""
+    is_enough: bool = True
+    """The database is below the warning afterwards."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +65,8 @@ class Performance:
     size: Findings = Findings(unknown="no member serves")
     too_slow: frozenset[str] = frozenset()
     """The members that serve reads, but do not count as healthy."""
+    relief: Relief | None = None
+    """What the run does to make room: what `--defragment` asks for, or what it offers for a nearly full database."""
 
     @property
     def slow_hosts(self) -> set[str]:

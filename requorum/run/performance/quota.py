@@ -1,35 +1,22 @@
-"""Warn before a database reaches its quota, and say how to make room. The quota applies to the file, with its free pages."""
+"""Warn before a database reaches its quota, and choose how to make room. The quota applies to the file, with its free pages."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 
 from requorum.audit.journal.records import Severity
+from requorum.common import bundle, invocation
 from requorum.common.problems import Problem
 from requorum.common.text import size
-from requorum.common.wording import lines
-from requorum.etcd.alarms import NOSPACE, WARNING_SHARE, suggest_quota, warn_of_quota
+from requorum.common.wording import command, lines
+from requorum.etcd.alarms import NOSPACE, WARNING_SHARE, has_room, suggest_quota, warn_of_quota
 from requorum.etcd.config.values import UNLIMITED_QUOTA
-from requorum.etcd.versions import capabilities
+from requorum.run.performance.defragmentation import WORTHWHILE_SHARE, Database, Defragmentation, plan_defragmentation
 from requorum.run.performance.facts import Observed
-from requorum.run.performance.findings import Finding, Findings
+from requorum.run.performance.findings import Finding, Findings, Relief
 
 FAILURE_SHARE = 0.95
-_WORTHWHILE_SHARE = 0.05
-"""Freeing less of the quota than this is not worth stalling a member, or dropping the history."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Database:
-    observed: Observed
-    file_bytes: int
-    revision: int
-    quota: int
-
-    @property
-    def share(self) -> float:
-        return self.file_bytes / self.quota
 
 
 def quota_of(observed: Observed) -> int | None:
@@ -39,43 +26,62 @@ def quota_of(observed: Observed) -> int | None:
     return quota if quota and 0 < quota < UNLIMITED_QUOTA else None
 
 
-def judge_size(cluster: Sequence[Observed], *, may_stall: bool) -> Findings:
-    """Return one finding for the cluster if a database is nearly full.
+def list_databases(cluster: Sequence[Observed], *, is_requested: bool) -> list[Database]:
+    """Return the members' databases. `is_requested` means that their free pages matter even far below the quota."""
+    databases = []
+    is_just_compacted = False
+    for observed in cluster:
+        if status := observed.member.status:
+            used_bytes = int(observed.latest.bytes_in_use or status.bytes_in_use)
+            databases.append(Database(observed.member, status, used_bytes or None, quota_of(observed)))
+            is_just_compacted |= observed.latest.compact_revision == status.revision
+    if not is_just_compacted or not (is_requested or max(map(_share, databases)) >= WARNING_SHARE):
+        return databases
+    # Until the next write, etcd counts the pages that a compaction has freed as used. Only the current keys are left.
+    live_bytes = databases[0].member.measure_live_bytes()
+    if live_bytes is None:
+        return databases
+    return [replace(database, used_bytes=min(live_bytes, database.defragmented_bytes)) for database in databases]
+
+
+def _share(database: Database) -> float:
+    return database.file_bytes / database.quota if database.quota else 0
+
+
+def judge_size(databases: Sequence[Database], *, may_stall: bool) -> tuple[Findings, Relief | None]:
+    """Return one finding for the cluster if a database is nearly full, and the repair that a recovery offers for it.
 
     Args:
         may_stall: Every member serves and is fast, so that the quorum can do without one during its defragmentation.
     """
-    databases = []
-    for observed in cluster:
-        status = observed.member.status
-        quota = quota_of(observed)
-        if status and any(NOSPACE in error for error in status.errors):
-            return Findings()  # The alarm is a finding of its own, and has a repair.
-        if status and quota:
-            databases.append(_Database(observed, status.db_bytes, status.revision, quota))
-    if not databases:
-        return Findings(unknown="no member is known to have a quota")
-    fullest = max(databases, key=lambda database: database.share)
-    if fullest.share < WARNING_SHARE:
-        return Findings()
+    if any(NOSPACE in error for database in databases for error in database.status.errors):
+        return Findings(), None  # The alarm is a finding of its own, and has a repair.
+    fullest = max(databases, key=_share, default=None)
+    if fullest is None or fullest.quota is None:
+        return Findings(unknown="no member is known to have a quota"), None
+    if _share(fullest) < WARNING_SHARE:
+        return Findings(), None
 
-    severity: Severity = "failure" if fullest.share >= FAILURE_SHARE else "warning"
-    in_use = fullest.observed.latest.bytes_in_use
-    used_bytes = min(fullest.file_bytes, int(in_use)) if in_use else None
-    live_bytes = fullest.observed.member.measure_live_bytes()
+    severity: Severity = "failure" if _share(fullest) >= FAILURE_SHARE else "warning"
+    used_bytes = fullest.defragmented_bytes if fullest.used_bytes else None
+    live_bytes = fullest.member.measure_live_bytes()
     if live_bytes is not None:
-        live_bytes = min(live_bytes, used_bytes or fullest.file_bytes)
-    others = [db.observed.name for db in databases if db.share >= WARNING_SHARE and db is not fullest]
+        live_bytes = min(live_bytes, fullest.defragmented_bytes)
+    others = [db.member.name for db in databases if _share(db) >= WARNING_SHARE and db is not fullest]
     summary = lines(
-        f"The database has {size(fullest.file_bytes)}, which is {int(fullest.share * 100)} % of its quota of "
+        f"The database has {size(fullest.file_bytes)}, which is {int(_share(fullest) * 100)} % of its quota of "
         f"{size(fullest.quota)}. At the quota, etcd refuses every write.",
         f"It is also nearly full on {', '.join(others)}." if others else "",
         _describe_gains(fullest.file_bytes, used_bytes, live_bytes),
     )
     remedy = "Make every member healthy first, because a defragmentation takes one member away for a while."
+    offer = None
     if may_stall:
-        remedy = _advise(cluster, fullest, used_bytes, live_bytes)
-    return Findings((Finding(severity, Problem("quota-nearly-full", fullest.observed.name, summary, remedy)),))
+        relief = _choose_relief(databases, fullest, fullest.quota, live_bytes)
+        if severity == "failure" and _can_offer(relief, fullest, fullest.quota, live_bytes):
+            offer = relief
+        remedy = _advise(relief, databases, fullest, is_offered=offer is not None)
+    return Findings((Finding(severity, Problem("quota-nearly-full", fullest.member.name, summary, remedy)),)), offer
 
 
 def _describe_gains(file_bytes: int, used_bytes: int | None, live_bytes: int | None) -> str:
@@ -89,58 +95,58 @@ def _describe_gains(file_bytes: int, used_bytes: int | None, live_bytes: int | N
     total = size(file_bytes - (live_bytes or 0))
     if used_bytes is None:
         return f"A compaction and a defragmentation would free about {total}."
+    if size(file_bytes - used_bytes) == total:
+        return f"A defragmentation would free about {total}."
     return f"A defragmentation would free about {size(file_bytes - used_bytes)}, or {total} after a compaction."
 
 
-def _advise(cluster: Sequence[Observed], fullest: _Database, used_bytes: int | None, live_bytes: int | None) -> str:
-    """Advise the mildest way to get below the warning. Only a compaction takes anything from clients."""
-    member = fullest.observed.member
-    limit = WARNING_SHARE * fullest.quota
-    worthwhile = _WORTHWHILE_SHARE * fullest.quota
-    defragmented = used_bytes or fullest.file_bytes
-    compacts = defragmented >= limit and (live_bytes is None or defragmented - live_bytes >= worthwhile)
-    remaining = (live_bytes or 0) if compacts else defragmented
-    defragments = compacts or fullest.file_bytes - defragmented >= worthwhile
-    unsafe_version = _find_unsafe_version(cluster)
-    if defragments and unsafe_version:
-        return lines(
-            f"Do not defragment etcd {unsafe_version}, because a crash meanwhile can make the members' data differ. "
-            "Upgrade to 3.5.6 or later first, or raise the quota.",
-            _advise_raising(fullest),
-        )
-    advice = []
-    if compacts and used_bytes is None:
-        advice.append(
+def _choose_relief(databases: Sequence[Database], fullest: Database, quota: int, live_bytes: int | None) -> Relief:
+    """Return the mildest way to get below the warning. Only a compaction takes anything from clients."""
+    limit = WARNING_SHARE * quota
+    remaining = fullest.defragmented_bytes
+    compacts = remaining >= limit and (live_bytes is None or remaining - live_bytes >= WORTHWHILE_SHARE * quota)
+    if compacts:
+        remaining = live_bytes or 0
+        databases = [replace(database, used_bytes=live_bytes) for database in databases]
+    plan = Defragmentation()
+    if compacts or (fullest.used_bytes and fullest.is_worth_defragmenting):
+        plan = plan_defragmentation(databases)
+    return Relief(plan, compacts, is_enough=bool(plan.members) and remaining < limit)
+
+
+def _can_offer(relief: Relief, fullest: Database, quota: int, live_bytes: int | None) -> bool:
+    if not relief.defragmentation.members or relief.defragmentation.obstacles:
+        return False
+    if not fullest.member.is_managed or not bundle.can_defragment():
+        return False
+    # The history is dropped only if that is known to make room.
+    return not relief.compacts or (live_bytes is not None and has_room(live_bytes, quota))
+
+
+def _advise(relief: Relief, databases: Sequence[Database], fullest: Database, *, is_offered: bool) -> str:
+    plan = relief.defragmentation
+    quota = suggest_quota(fullest.file_bytes)
+    raising = lines(fullest.member.advise_on_quota(quota), warn_of_quota(quota))
+    if plan.obstacles:
+        return lines(str(plan.obstacles[0]), "You can instead raise the quota.", raising)
+    if is_offered and relief.compacts:
+        advice = "This takes a backup, drops the old revisions and defragments the members:"
+        return lines(advice, command(invocation.plain("recovery")))
+    steps = []
+    if not relief.is_enough:
+        steps += ["The current keys need most of the quota. Delete keys that you do not need, or raise the quota."]
+        steps += [raising]
+    if relief.compacts and fullest.used_bytes is None:
+        steps.append(
             "This etcd does not report its free pages. If clients need old revisions, try the defragmentation alone "
             "first. If the compaction says that the revision has been compacted, go on."
         )
-    if compacts:
-        advice += [
+    if relief.compacts:
+        steps += [
             "Compact the history. Every key keeps its value, but clients can no longer read or watch old revisions.",
-            member.compact_command(fullest.revision),
+            fullest.member.compact_command(fullest.status.revision),
         ]
-    if defragments:
-        advice.append(
-            "Defragment one member at a time, in this order, which has the leader last. A member does not answer "
-            "meanwhile, and needs room on its disk for a second database."
-        )
-        members = sorted((observed.member for observed in cluster), key=lambda other: other.is_leader)
-        advice += [other.defragment_command() for other in members]
-    if remaining >= limit:
-        advice.append("The current keys need most of the quota. Delete keys that you do not need, or raise the quota.")
-        advice.append(_advise_raising(fullest))
-    return lines(*advice)
-
-
-def _find_unsafe_version(cluster: Sequence[Observed]) -> str:
-    """Return the version of a member that must not be defragmented while clients write; empty if there is none."""
-    for observed in cluster:
-        status = observed.member.status
-        if status and capabilities(status.version).defragments_unsafely:
-            return status.version
-    return ""
-
-
-def _advise_raising(fullest: _Database) -> str:
-    quota = suggest_quota(fullest.file_bytes)
-    return lines(fullest.observed.member.advise_on_quota(quota), warn_of_quota(quota))
+    if plan.members:
+        members = [database.member for database in databases if database.member.name in plan.names]
+        steps.append(fullest.member.advise_on_defragmenting(members))
+    return lines(*steps)

@@ -17,6 +17,7 @@ from requorum.common.text import plural
 from requorum.common.wording import command, lines, rerun_with
 from requorum.etcd.alarms import NOSPACE
 from requorum.remote.probes.space import SEGMENT, Place, check_room
+from requorum.run.performance.defragmentation import check_versions
 from requorum.statefulset.facts.lineage import list_old_ids
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import pack_clusters
@@ -82,7 +83,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
     # and their WALs add the later writes.
     forecast = inspector.forecast(tuple(inputs.sources), decisions)
     forecast = _add_loss_since_fence(survey, inputs.sources, forecast)
-    space = _plan_space(survey, inputs, survey.replicas[mounted[0]], forecast.size)
+    space = _plan_space(survey, inputs, survey.replicas[mounted[0]], forecast.size, inspector.version)
     problems = list(check_accepted(forecast, decisions))
     problems += _check_restorable(survey, usable, forecast, space.restored_size)
     refuse_if(problems)
@@ -136,15 +137,15 @@ def _add_loss_since_fence(survey: Survey, sources: Mapping[str, Volume], forecas
     return forecast
 
 
-def _plan_space(survey: Survey, inputs: RebuildInput, first: Replica, snapshot_size: int) -> _SpacePlan:
+def _plan_space(survey: Survey, inputs: RebuildInput, first: Replica, snapshot_size: int, version: str) -> _SpacePlan:
     """Decide whether old revisions are dropped, and when. Raises RefusalError if that cannot end a fatal alarm."""
     if not _is_quota_reached(inputs, first, snapshot_size):
         return _SpacePlan(snapshot_size)
-    # The members outlive the alarm, so the space can be freed once they run.
-    if not may_be_killed_for(NOSPACE, survey.workload.container):
+    # The members outlive the alarm, so the space can be freed once they run. Clients may be writing by then.
+    if not may_be_killed_for(NOSPACE, survey.workload.container) and not check_versions([version]):
         return _SpacePlan(snapshot_size, frees_space=True)
 
-    # A probe may stop etcd before a defragmentation ends, so the members have to start below their quota.
+    # A defragmentation is unsafe, or a probe may stop etcd before it ends. So the members have to start below their quota.
     restored_size = snapshot_size
     # The volumes predict the compacted size only if their own newest data is restored.
     if inputs.sources and not inputs.request:

@@ -62,6 +62,8 @@ class Work:
     removals: tuple[int, ...] = ()
     """The IDs of members that are declared lost."""
     frees_space: bool = False
+    is_nearly_full: bool = False
+    """Space is freed before the alarm is raised, while clients write."""
     replacements: tuple[Replacement, ...] = ()
     disarms_corrupt: bool = False
     kept: tuple[str, ...] = ()
@@ -79,7 +81,7 @@ class Work:
     fatal_alarm: str = ""
     """The alarm for which a probe keeps stopping the members, so that only a rebuild can end it."""
     compacts_snapshot: bool = False
-    """The old revisions are dropped before the restore, because a probe would stop a member whose quota is full."""
+    """The old revisions are dropped before the restore, because the running members could not free their space safely."""
     joins_without_name: bool = False
     """DNS gives a pod its name only once it is Ready, so a new member has to connect to the leader first."""
     unread: tuple[str, ...] = ()
@@ -115,6 +117,11 @@ class Work:
         return bool(self.removals or self.frees_space or self.replacements or self.disarms_corrupt)
 
     @property
+    def disarms(self) -> bool:
+        """An alarm blocks writes, or is expected to."""
+        return (self.frees_space and not self.is_nearly_full) or self.disarms_corrupt
+
+    @property
     def stops_all(self) -> bool:
         """It is a rebuild whose restored members have not begun to start."""
         return self.rebuild is not None and self.rebuild.stage != "starting"
@@ -132,6 +139,10 @@ class Work:
 
 class Inspector(Protocol):
     """Reads volumes and snapshots for the rules, which ask only for what they need."""
+
+    @property
+    def version(self) -> str:
+        """The version of etcd in the template's image; empty if no pod has reported it."""
 
     def volumes(self, replicas: Sequence[Replica]) -> dict[str, Volume]:
         """Return what these members' volumes contain."""

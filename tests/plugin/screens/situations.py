@@ -18,7 +18,7 @@ from tests.unit.safeguards.hazards import (
     serving,
     stopped,
 )
-from tests.unit.safeguards.situation import Situation
+from tests.unit.safeguards.situation import Situation, Sizes
 
 
 @dataclass(frozen=True)
@@ -29,6 +29,7 @@ class Case:
     deployment: str = "service"
 
 
+MB = 10**6
 TWO_DEAD = Situation((leaderless(), UNREACHABLE, UNREACHABLE))
 TWO_LOST = "--lost etcd-1 --lost etcd-2"
 ONE_EMPTIED = Situation((serving(), serving(), EMPTIED))
@@ -62,6 +63,16 @@ CASES = {
         Situation((stopped(), leaderless(OTHER_HISTORY), UNREACHABLE)), ("check", "plan --lost etcd-2")
     ),
     "quota-full": Case(Situation(HEALTHY, alarm="NOSPACE"), ("check", "recover")),
+    "nearly-full": Case(Situation(HEALTHY, sizes=Sizes(850 * MB, 300 * MB, 1000 * MB)), ("recover --defragment",)),
+    "nearly-full-of-history": Case(Situation(HEALTHY, sizes=Sizes(960 * MB, 950 * MB, 1000 * MB))),
+    "defragment-needless": Case(Situation(HEALTHY), ("plan --defragment",)),
+    "defragment-without-quorum": Case(Situation(LOST_QUORUM), ("recover --defragment",)),
+    "statefulset-nearly-full": Case(
+        Situation(HEALTHY, sizes=Sizes(850 * MB, 300 * MB, 1000 * MB)), ("check", "recover --defragment"), "statefulset"
+    ),
+    "statefulset-nearly-full-of-history": Case(
+        Situation(HEALTHY, sizes=Sizes(960 * MB, 950 * MB, 1000 * MB)), ("recover",), "statefulset"
+    ),
     "slow-disks": Case(Situation((serving(sync_seconds=2),) * 3), ("check",)),
     "resumed": Case(Situation(LOST_QUORUM, is_unfinished=True), ("recover",)),
     "kubeadm-two-emptied": Case(Situation(LOST_QUORUM), ("recover",), "kubeadm"),

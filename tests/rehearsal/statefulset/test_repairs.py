@@ -65,6 +65,33 @@ def test_a_full_quota(deploy, tmp_path):
     user.pytest("checks")
 
 
+def test_room_is_made_before_the_quota_is_full(deploy, tmp_path):
+    quota = 16_000_000
+    etcd = deploy(edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES=str(quota)))
+    user = User(etcd, tmp_path)
+
+    def fill_to(share):
+        with closing(etcd.client(0)) as client:
+            while (missing := share * quota - client.database_bytes()) > 0:
+                client.put(b"/big", os.urandom(2000 + int(missing) // 40))
+                client.call("/maintenance/hash")  # This commits the backend, whose size is then current.
+
+    fill_to(0.82)
+    with closing(etcd.client(0)) as client:
+        revision = client.call("/maintenance/status")["header"]["revision"]
+        client.call("/kv/compaction", revision=revision, physical=True)
+        for _ in range(3):  # Later commits release the pages.
+            client.put(b"/big", b"small")
+            client.call("/maintenance/hash")
+    assert "[quota-nearly-full]" in user.run("check")
+    assert "Defragmented etcd-0, etcd-1, etcd-2" in user.run("recover", "--defragment")
+    assert "No member is worth defragmenting" in user.run("recover", "--defragment")
+    fill_to(0.952)
+    assert "All old revisions are dropped" in user.run("recover")
+    assert "quota-nearly-full" not in user.run("check")
+    user.assert_recovered()
+
+
 def test_a_full_quota_behind_a_liveness_probe(deploy, tmp_path):
     def add_probe(manifest):
         manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000")

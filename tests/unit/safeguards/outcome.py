@@ -21,6 +21,7 @@ from requorum.audit.journal.records import VerdictGiven
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
+from requorum.etcd.storage.usage import estimate_usage
 from requorum.inventory.decisions import with_decisions
 from requorum.offline.backups.landmarks import read_landmarks
 from requorum.offline.salvage.sources import Replay, Sources
@@ -31,6 +32,7 @@ from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
 from requorum.remote import RemoteError
 from requorum.run.base_run import BaseRun
+from requorum.run.performance.defragmentation import Defragmentation
 from requorum.run.verdict import Verdict
 from tests.unit.offline.backups.stored_backups import saved
 from tests.unit.run.performance.fakes import FakeClock, print_metrics, syncs_until
@@ -55,6 +57,8 @@ class Plan:
     """The members that join without their data."""
     members: frozenset[str] = field(default=frozenset(), compare=False)
     """The members that run at the end. The fake of a StatefulSet does not list them."""
+    defragments: tuple[str, ...] = ()
+    """The members of a healthy cluster that are defragmented."""
     keeps_v2: bool = True
     saves_open_files: bool = False
     """It only copies files that etcd has open back to the disk, and then surveys again."""
@@ -91,6 +95,10 @@ class FakeCluster(ABC):
         monkeypatch.setattr("requorum.audit.journal.file.Journal.add", lambda journal, record: None)  # for speed
         self._salvaged_index = 0
         self.clock = FakeClock(monkeypatch)
+        if situation.sizes:  # The current keys of the recorded data take next to no space.
+            usage = estimate_usage([(b"/key", 100)])
+            monkeypatch.setattr("requorum.hosts.procedures.quota.facts._list_usage", lambda remote, facts: usage)
+            monkeypatch.setattr("requorum.hosts.survey.comparisons.hashes.page_bounds", lambda remote, facts: [])
         for method in (_CHOOSE, _RESCUE):
             monkeypatch.setattr(Sources, method.__name__, self._watch(method))
 
@@ -107,7 +115,8 @@ class FakeCluster(ABC):
         member = self.situation.member(name)
         if not member.is_running:
             return ""
-        return print_metrics(syncs_until(self.clock.seconds + 30, member.sync_seconds))
+        gauges = {"etcd_server_quota_backend_bytes": self.situation.sizes.quota} if self.situation.sizes else {}
+        return print_metrics(syncs_until(self.clock.seconds + 30, member.sync_seconds), **gauges)
 
     def time_commit(self, name: str) -> str:
         """Return the output of `time_commits`."""
@@ -160,7 +169,9 @@ class FakeCluster(ABC):
             diagnosis = cluster.run.current_diagnosis
             if not result.errors:
                 result.add(diagnosis.problems)
-            if not result.errors and cluster.run.acts:
+            if not result.errors and cluster.run.acts and diagnosis.verdict is Verdict.HEALTHY:
+                result.plan = Plan(defragments=diagnosis.plan(Defragmentation).names)
+            elif not result.errors and cluster.run.acts:
                 result.plan = self.read_plan(cluster.run)
                 self.verify_stated_loss(cluster.run, result.plan)
             assert result.errors or result.plan or diagnosis.verdict is Verdict.HEALTHY
@@ -195,6 +206,8 @@ class FakeCluster(ABC):
         if self.situation.restore and mode == "recovery":
             (directory / "snapshot.db").write_bytes(self.situation.restore.snapshot())
             request = replace(request, restore=str(directory / "snapshot.db"))
+        if self.situation.defragment and mode == "recovery":
+            request = replace(request, defragment=True)
         kind = implementation_for(inventory)
         with closing(kind.create_run(mode, request, inventory, directory / "reports")) as run:
             run.request = request

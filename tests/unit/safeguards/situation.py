@@ -178,6 +178,13 @@ class Member:
 
 
 @dataclass(frozen=True)
+class Sizes:
+    file: int
+    in_use: int
+    quota: int
+
+
+@dataclass(frozen=True)
 class Situation:
     members: tuple[Member, Member, Member]
     flags: Decisions = UNDECIDED
@@ -200,6 +207,12 @@ class Situation:
     """An interrupted recovery has left its marker."""
     to_revision: str = ""
     """The value of `--to-revision`, or `rescue` for `--rescue`."""
+    sizes: Sizes | None = None
+    """What every member reports in place of the size of its recorded database."""
+    version: str = VERSION
+    """The version in the members' status."""
+    defragment: bool = False
+    """The operator gives `--defragment`."""
 
     def member(self, name: str) -> Member:
         return self.members[NAMES.index(name)]
@@ -233,6 +246,9 @@ class Situation:
         member = self.member(name)
         answer = json.loads(member.data.answer(name, "status"))
         status = answer[0]["Status"]
+        status["version"] = self.version
+        if self.sizes:
+            status |= {"dbSize": self.sizes.file, "dbSizeInUse": self.sizes.in_use}
         if member.state is State.LEADERLESS:
             del status["leader"]
             status["errors"] = ["etcdserver: no leader"]

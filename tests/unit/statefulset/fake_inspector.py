@@ -36,6 +36,7 @@ class FakeInspector:
     nameless: tuple[bool, ...] = ()
     """The values of readiness with which a pod has no DNS name."""
     blank_voters: tuple[str, ...] = ()
+    version: str = "3.5.16"
 
     def __post_init__(self) -> None:
         self._read: dict[str, Volume] = {}

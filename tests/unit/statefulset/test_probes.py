@@ -15,7 +15,7 @@ from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.probes import describe_fatal_alarm, is_killed_by_probe, may_be_killed_for
 from requorum.statefulset.rules.work import Forecast, Work
-from tests.unit.statefulset.builders import ARGUMENTS, PODS, crashing, leaderless, serving, survey, workload
+from tests.unit.statefulset.builders import ARGUMENTS, EMPTY, PODS, crashing, leaderless, serving, survey, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 from tests.unit.statefulset.killed_pods import HEALTH, PROBED, alarm, all_killed, killed, volumes_with
 
@@ -147,3 +147,10 @@ def test_pods_without_claims_are_not_replaced_to_end_an_alarm():
     cluster = serving_full(PROBED)
     replicas = [replace(replica, claims={}) for replica in cluster.serving]
     assert work_of(diagnose(survey(*replicas, of=PROBED))) == Work(frees_space=True, kept=PODS)
+
+
+@pytest.mark.parametrize(("version", "is_unsafe"), [("3.5.5", True), ("3.5.6", False)])
+def test_a_rebuild_does_not_defragment_running_members_of_an_unsafe_version(version, is_unsafe):
+    cluster = survey(leaderless(0), crashing(1), crashing(2))
+    work = work_of(diagnose(cluster, {1: EMPTY, 2: EMPTY}, predicted=FULL, version=version))
+    assert (work.compacts_snapshot, work.frees_space) == (is_unsafe, not is_unsafe)

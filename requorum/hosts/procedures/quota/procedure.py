@@ -44,14 +44,20 @@ from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_sp
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
+from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork
+from requorum.run.performance.findings import Relief
+from requorum.run.performance.procedure import PAUSE_WARNING
 from requorum.run.unknown import MissingFactError
+from requorum.run.verdict import Verdict
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
 _CAUSE = "cause"
 _LEFTOVER = "leftover"
 """The key and the value which say that the alarm had outlasted its cause when the repair began."""
+_NEARLY_FULL = "nearly-full"
+"""The value which says that no alarm was raised yet."""
 _LEFTOVER_ALARM = "The NOSPACE alarm is still raised, although the database is well below its quota now"
 
 
@@ -69,7 +75,22 @@ class FreeSpace(Repair):
     def find(self) -> Collection[str]:
         """Return every member if one is out of space, because the alarm stops them all."""
         is_full = any(map(is_out_of_space, self.run.reached.values()))
-        return [facts.name for facts in _possible_members(self.run)] if is_full else ()
+        return [facts.name for facts in _possible_members(self.run)] if is_full or self._is_offered else ()
+
+    @property
+    def _is_offered(self) -> bool:
+        """The database is nearly full, and only a compaction makes room."""
+        return (self.run.local_state.get(Relief) or Relief()).compacts
+
+    @property
+    def is_early(self) -> bool:
+        """The repair has begun before the alarm, and that is still not raised."""
+        return (_CAUSE, _NEARLY_FULL) in self.work.details and not any(map(is_out_of_space, self.run.reached.values()))
+
+    def find_postponed(self, diagnosis: HostDiagnosis) -> Collection[str]:
+        """Return every host if the repair is early and a member has failed since. No other may be taken away then."""
+        is_whole = diagnosis.verdict is Verdict.UNFINISHED and not (diagnosis.to_start or diagnosis.joiners)
+        return self.work.hosts if self.is_early and not is_whole else ()
 
     def findings(self) -> Iterator[Problem]:
         """Yield the alarm, unless an interrupted run has disarmed it."""
@@ -83,13 +104,15 @@ class FreeSpace(Repair):
     def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, unless only data that is going to be replaced is out of space."""
         kept = rules.kept_members(found, self.run.reached)
-        is_needless = kept and not any(map(is_out_of_space, kept)) and not self._recorded()
+        is_needless = kept and not any(map(is_out_of_space, kept)) and not (self._recorded() or self._is_offered)
         return found if is_needless else super().diagnose(found)
 
     def details(self) -> Mapping[str, str]:
         """Return the alarm's cause, and how far each database was compacted before the repair."""
         found = {name: self._compacted(name) for name, facts in self.run.reached.items() if facts.has_data}
         details = {_COMPACTED + name: str(revision) for name, revision in found.items() if revision is not None}
+        if self._is_offered:
+            return {**details, _CAUSE: _NEARLY_FULL}
         members = _possible_members(self.run)
         is_leftover = _have_room(members) and all(map(self._is_quota_known, members))
         return {**details, _CAUSE: _LEFTOVER if is_leftover else "full"}
@@ -124,7 +147,7 @@ class FreeSpace(Repair):
     def is_past_no_return(self) -> bool:
         """Return whether the alarm is gone, or a database is compacted further than any was at first."""
         before = _numbers(self, _COMPACTED)
-        if not before or not self.find():
+        if not before or not (self.find() or self.is_early):
             return True
         now = (self._compacted(name) for name in before if name in self.run.reached)
         return any(revision is None or revision > max(before.values()) for revision in now)
@@ -137,12 +160,22 @@ class FreeSpace(Repair):
             return "Space has been freed already. The members will be verified."
         if self.only_disarms(self.run):
             return f"{_LEFTOVER_ALARM}. After the backup, it will be disarmed. The history is kept."
+        if self.is_early:
+            return (
+                "A compaction will drop all old revisions. Every key keeps its current value. "
+                "The members will be defragmented one at a time, the leader last."
+            )
         cause = _LEFTOVER_ALARM if self.is_leftover(self.run) else "The database has reached its quota (NOSPACE)"
         return (
             f"{cause}. After the backup, a compaction will drop all old revisions. "
             "Every key keeps its current value. The members will be defragmented one at a time, the leader last, "
             "and the alarm will be disarmed."
         )
+
+    def consequences(self) -> Iterator[Item]:
+        yield from super().consequences()
+        if self.is_early and self.members and not can_spare_a_member(self.run, Moment.AT_ONCE):
+            yield PAUSE_WARNING
 
     def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
         """Refuse if the live data fills the quota or a disk. If it is not measured, the disks must hold the whole file."""
@@ -183,8 +216,10 @@ class FreeSpace(Repair):
         if found is None or cls.name not in (repairs := {work.name for work in found.repairs}):
             return []
         kept = rules.kept_members(found, roles.reached)
-        fits = all(has_room(database_bytes(facts), rules.effective_quota(facts)) for facts in kept)
-        is_full = any(map(is_out_of_space, kept)) or (REPLACE in repairs and not fits)
+        is_early = any((_CAUSE, _NEARLY_FULL) in work.details for work in found.repairs)
+        is_full = any(map(is_out_of_space, kept)) or bool(found.to_defragment)
+        if not is_full and (is_early or REPLACE in repairs):
+            is_full = rules.needs_space_without_alarm(kept, is_early=is_early)
         return [facts.name for facts in kept] if is_full else []
 
     @property

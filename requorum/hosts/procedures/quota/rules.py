@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import size as readable
 from requorum.common.wording import lines, rerun_with
-from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
+from requorum.etcd.alarms import WARNING_SHARE, has_room, suggest_quota, warn_of_quota
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.advice import advise_edit
+from requorum.run.performance.defragmentation import check_versions
 
 
 def effective_quota(facts: HostFacts) -> int:
@@ -36,6 +37,18 @@ def kept_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list
         return facts.name in found.members or can_start
 
     return [facts for name, facts in reached.items() if name not in found.others and is_kept(facts)]
+
+
+def needs_space_without_alarm(kept: Sequence[HostFacts], *, is_early: bool) -> bool:
+    """Return whether to free space although NOSPACE is not raised. `is_early` means that it never was."""
+    sizes = [(database_bytes(facts), effective_quota(facts)) for facts in kept]
+    if any(size >= quota for size, quota in sizes):
+        return True  # etcd refuses the next write.
+    if check_versions(facts.api.status.version for facts in kept if facts.api.status):
+        return False  # Clients can write, so the cluster does not need what would put its data at risk.
+    if is_early:
+        return any(size >= WARNING_SHARE * quota for size, quota in sizes)
+    return not all(has_room(size, quota) for size, quota in sizes)
 
 
 def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Problem]:

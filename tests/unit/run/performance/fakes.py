@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field
 
+from requorum.common.problems import Problem
 from requorum.etcd.api.metrics import BOUNDS, Durations, parse_metrics
 from requorum.etcd.api.responses import Status
 from requorum.run.performance.facts import COMMIT_SECONDS, Member
@@ -69,6 +70,7 @@ class FakeMember(Member):
     restarts_at: float = math.inf
     has_metrics: bool = True
     live_bytes: int | None = None
+    free_bytes: float = math.inf
     requests: list[float] = field(default_factory=list)
 
     def read_metrics(self):
@@ -99,8 +101,8 @@ class FakeMember(Member):
     def compact_command(self, revision):
         return f"  compact {revision}"
 
-    def defragment_command(self):
-        return f"  defragment {self.name}"
+    def check_room(self, needed):
+        return [Problem("data-no-space", self.name, "The disk is full.")] if needed > self.free_bytes else []
 
     def advise_on_quota(self, quota):
         return f"  quota {quota}"

@@ -249,16 +249,23 @@ def test_the_quota_warns_and_then_fails(measure, megabytes, severities):
 @pytest.mark.parametrize(
     ("in_use", "live", "commands"),
     [
-        (300, 100, ["defragment m2", "defragment m3", "defragment m1"]),
-        (890, 100, ["compact 42", "defragment m2", "defragment m3", "defragment m1"]),
+        (300, 100, ["pytest runbook/ --defragment"]),
+        (890, 100, ["compact 42", "pytest runbook/ --defragment"]),
         (890, 880, ["quota 2147483648"]),
     ],
 )
-def test_the_mildest_remedy_is_printed_with_the_leader_last(measure, in_use, live, commands):
+def test_the_mildest_remedy_is_printed(measure, in_use, live, commands):
     gauges = {"etcd_mvcc_db_total_size_in_use_in_bytes": in_use * 10**6}
     [problem] = measure(size=900 * 10**6, gauges=gauges, live_bytes=live * 10**6).size.having("warning")
     assert f"would free about {900 - in_use} MB, or {900 - live} MB after a compaction" in problem.summary
     assert [line.strip() for line in problem.remedy.splitlines() if line.startswith(" ")] == commands
+
+
+def test_pages_that_a_compaction_has_just_freed_are_not_taken_for_used(measure):
+    gauges = {"etcd_mvcc_db_total_size_in_use_in_bytes": 890 * 10**6, "etcd_debugging_mvcc_compact_revision": 42}
+    [problem] = measure(size=900 * 10**6, gauges=gauges, live_bytes=100 * 10**6).size.having("warning")
+    assert "--defragment" in problem.remedy
+    assert "compact 42" not in problem.remedy
 
 
 def test_one_member_that_defragments_unsafely_leaves_only_a_higher_quota(measure):
@@ -286,7 +293,7 @@ def test_the_advised_election_timeout_is_long_enough(measure):
 @pytest.mark.parametrize("sync", [0.7, 3])
 def test_no_defragmentation_is_advised_while_a_member_is_slow(measure, sync):
     [problem] = measure(second={"sync": sync}, size=900 * 10**6).size.having("warning")
-    assert "  defragment" not in problem.remedy
+    assert "--defragment" not in problem.remedy
 
 
 def test_the_running_quota_overrides_the_settings_and_an_alarm_overrides_both(measure):

@@ -11,10 +11,13 @@ from requorum.audit.journal.records import ABORT_TOO_LATE
 from requorum.etcd.storage.backend import Alarm
 from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.hosts.operations.marker import marker_for
+from requorum.hosts.procedures.decision import conclude, give_verdict
 from requorum.hosts.procedures.quota import procedure as space
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
+from requorum.hosts.procedures.quota.rules import needs_space_without_alarm
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.hosts.recovery.run import Run
+from requorum.run.performance.findings import Relief
 from requorum.run.verdict import Verdict
 from runbook import test_full_quota as steps
 from tests.unit.builders import data, emptied, healthy, leaderless, names, process, stopped
@@ -183,3 +186,29 @@ def test_a_needed_member_with_room_restarts_after_the_joins(
     assert not repair.can_postpone_restart(full(0))
     assert run.hosts(steps.quota_other_members) == (names(0, 1) if waits else ())
     assert ("will pause" in repair.describe()) is waits
+
+
+def without_alarm(number: int, size: int, version: str = "3.5.16") -> HostFacts:
+    facts = full(number)
+    assert facts.api.status is not None
+    status = replace(facts.api.status, errors=(), db_bytes=size, version=version)
+    return replace(facts, api=replace(facts.api, status=status))
+
+
+@pytest.mark.parametrize(("version", "is_needed"), [("3.5.5", False), ("3.5.6", True)])
+def test_an_unsafe_version_is_not_defragmented_while_clients_can_write(version: str, is_needed: bool) -> None:
+    assert needs_space_without_alarm([without_alarm(0, 2 * GIB - 4096, version)], is_early=False) is is_needed
+
+
+def test_a_compaction_before_the_alarm_is_resumed_but_never_delays_a_recovery(examine: Examine) -> None:
+    hosts = [without_alarm(number, 2 * GIB - 4096) for number in range(3)]
+    first = examine(*hosts)
+    first.local_state.put(Relief(compacts=True))
+    first.adopt(conclude(first, give_verdict(first)))
+    assert FreeSpace(first).members == [*names(0, 1, 2)]
+
+    assert FreeSpace(examine(*marked(first, *hosts))).members == [*names(0, 1, 2)]
+    shrunk = [without_alarm(number, GIB) for number in range(3)]
+    assert FreeSpace(examine(*marked(first, *shrunk))).members == []
+    outage = examine(*marked(first, *hosts[:2], stopped(2)))
+    assert (outage.acts, FreeSpace(outage).members) == (True, [])
