@@ -449,6 +449,8 @@ def _is_defragmentation(config: pytest.Config, inventory: Inventory) -> bool:
         )
     elif given := [name for name in others if OPTIONS[name].values_in(config.option)]:
         fault = f"cannot be combined with --{given[0]}. Defragment in a run of its own."
+    elif config.option.preconditions:
+        fault = "cannot be combined with --preconditions. A plan checks the same conditions, and changes nothing."
     elif not bundle.can_defragment():
         fault = f"needs a newer runbook/{bundle.QUOTA_STEPS}. Update your copy of the runbook."
     else:

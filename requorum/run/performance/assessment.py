@@ -153,20 +153,18 @@ def add_performance(
     if run.mode == "checks":  # The checks report each finding in their own steps.
         return diagnosis
 
-    failures = [*slow, *performance.size.failures]
-    warnings = [*performance.speed.having("warning"), *performance.size.having("warning")]
     diagnosis = diagnosis.refused(_check_given_up(performance, given_up))
     if run.request.defragment or performance.relief:
         diagnosis = _add_relief(diagnosis, performance)
-        failures = []
-        warnings = performance.speed.having("warning") if diagnosis.may_continue else []
-        for problem in performance.size.having("failure", "warning"):
-            # A run that makes room must not advise doing so.
-            warnings.append(replace(problem, remedy="") if diagnosis.acts else problem)
     if diagnosis.acts:
-        warnings = [*failures, *warnings]
+        # Advice on the size would describe what this run does, or a state that it ends.
+        sizes = [replace(problem, remedy="") for problem in performance.size.having("failure", "warning")]
+        warnings = [*performance.speed.having("failure", "warning"), *sizes]
+    elif run.request.defragment:  # A database that no defragmentation would shrink does not fail that request.
+        warnings = performance.size.having("failure", "warning")
     else:
-        diagnosis = diagnosis.refused(failures)
+        warnings = [*performance.speed.having("warning"), *performance.size.having("warning")]
+        diagnosis = diagnosis.refused([*slow, *performance.size.failures])
     warnings = [with_code(problem) for problem in warnings]
     for problem in warnings:  # Allure shows no evidence of a verdict, but it does show notes.
         run.journal.add(Noted("", problem.host, str(replace(problem, host=""))))

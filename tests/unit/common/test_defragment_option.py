@@ -15,6 +15,7 @@ from requorum.plugin.options import _is_defragmentation
     [
         ("k3s", {}, "k3s or RKE2"),
         ("hosts", {"restore": "x.db"}, "with --restore"),
+        ("hosts", {"preconditions": True}, "with --preconditions"),
         ("statefulset", {"survivor": ["etcd-0"]}, "with --survivor"),
     ],
 )
