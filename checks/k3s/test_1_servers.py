@@ -13,6 +13,7 @@ from requorum.k3s.api import (
     step,
     verify_size,
     verify_speed,
+    verify_upgrade,
 )
 
 
@@ -42,3 +43,9 @@ def test_speed() -> None:
 def test_size() -> None:
     """At its quota, etcd refuses every write. This warns from 80 %, and fails from 95 %."""
     verify_size()
+
+
+@step(70, "Look for obstacles to etcd 3.6", on=On.CONTROL_NODE, when=ALWAYS)
+def test_upgrade(servers: Servers) -> None:
+    """etcd 3.6 takes its members from the database, where older releases leave mistakes. It also refuses v2 data."""
+    verify_upgrade(servers)

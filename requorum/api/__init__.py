@@ -35,7 +35,6 @@ from requorum.hosts.diagnosis.health import (
     inventory_cleanup_notes,
     loopback_note,
     reachability,
-    upgrade_notes,
 )
 from requorum.hosts.diagnosis.lineage import check_advertised_address, check_wal_unchanged
 from requorum.hosts.diagnosis.preflight.capacity import (
@@ -134,6 +133,7 @@ from requorum.hosts.recovery.joins.stale_members import (
     stop_manually_advice,
 )
 from requorum.hosts.recovery.roles import Role, Roles, role
+from requorum.hosts.recovery.upgrade import upgrade_notes, verify_upgrade
 from requorum.hosts.survey.comparisons.survivor import compare_with_backup, not_compared_note
 from requorum.hosts.survey.coverage import describe_left_out
 from requorum.hosts.survey.trials import requirement_notes, try_requirements

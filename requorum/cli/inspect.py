@@ -68,6 +68,7 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
     from requorum.offline.salvage.inspection.comparison import compare
     from requorum.offline.salvage.inspection.histories import Histories
     from requorum.offline.salvage.inspection.member import inspect_input
+    from requorum.offline.salvage.inspection.upgrade import warn_of_upgrade
 
     with open_inputs(paths, identities) as sources, ExitStack() as files:
         for source in sources:  # also after an error, which a changing file explains better
@@ -83,6 +84,9 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
         warning = output.warn_of_divergence(found)
         rows.append(("warning", warning))
+        obstacles = warn_of_upgrade(found)
+        upgrade_warnings = [f"[{problem.code}] {problem.summary} {problem.remedy}" for problem in obstacles]
+        rows += [("warning", text) for text in upgrade_warnings]
         rows += [("next", advice), ("", [f"  {one}" for one in commands])]
         if not comparison.needs_choice:
             for step in output.advise_on_quota(found, comparison):
@@ -92,7 +96,8 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
             "class": "damaged" if output.has_damage(found) else "intact",
             "message": output.conclude(found),
             "next": commands,
-            "warnings": [warning] if warning else [],
+            "upgrade_codes": [problem.code for problem in obstacles],
+            "warnings": [warning, *upgrade_warnings] if warning else upgrade_warnings,
             "unopened": describe_unopened(sources),
             "inputs": list(map(output.as_json, found)),
             "rescue": rescue,

@@ -8,7 +8,9 @@ from requorum.plugin import ALWAYS
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.performance import verify_size, verify_speed
 from requorum.plugin.steps.step import note, postcondition, precondition, step
+from requorum.plugin.steps.upgrade import report_upgrade
 from requorum.remote.testinfra import TestinfraHost
+from requorum.run.upgrade import ServingMember
 
 __all__ = [
     "ALWAYS",
@@ -22,6 +24,7 @@ __all__ = [
     "step",
     "verify_size",
     "verify_speed",
+    "verify_upgrade",
 ]
 
 
@@ -53,3 +56,18 @@ class Servers:
         """Return whether a server would bootstrap a second cluster if it lost its data."""
         server = self.run.survey.servers.get(host)
         return server is not None and not server.settings.join_url and len(self.run.inventory.host_names) > 1
+
+
+def verify_upgrade(servers: Servers) -> None:
+    """Be the step that warns of what would break an upgrade to etcd 3.6."""
+    members: dict[str, ServingMember | None] = dict.fromkeys(servers.run.inventory.host_names)
+    for name, server in servers.run.survey.servers.items():
+        if server.is_serving and server.api.status and server.api.members:
+            members[name] = ServingMember(
+                host=servers.run.remotes[name],
+                version=server.api.status.version,
+                listed=server.api.members.members,
+                snap_dir=f"{server.member_dir}/snap",
+                wal_dir=f"{server.member_dir}/wal",
+            )
+    report_upgrade(members)

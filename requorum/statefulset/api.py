@@ -5,16 +5,20 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 
 from requorum.etcd.api.member_names import check_unique_names
+from requorum.etcd.config.values import default_wal_dir
 from requorum.etcd.tls.certificates import CERTIFICATE_DAYS
 from requorum.offline.backups.snapshot_file import read_saved_snapshot
 from requorum.plugin import ABORT, ACTS, ALWAYS, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.performance import verify_size, verify_speed
 from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step
+from requorum.plugin.steps.upgrade import report_upgrade
 from requorum.plugin.steps.waiting import wait_for, wait_until
 from requorum.run.backup.newest import inspect_newest_backup
 from requorum.run.performance.defragmentation import Defragmentation, take_turns
+from requorum.run.upgrade import ServingMember
 from requorum.statefulset.access.client_certificates import list_expired_clients
+from requorum.statefulset.access.pod_files import MemberContainer
 from requorum.statefulset.backup import compare_with_backups
 from requorum.statefulset.changes.files import CHECKSUMS
 from requorum.statefulset.discarded import list_discarded_keys
@@ -56,6 +60,7 @@ __all__ = [
     "verify_certificates",
     "verify_size",
     "verify_speed",
+    "verify_upgrade",
     "wait_for",
     "wait_until",
 ]
@@ -72,6 +77,23 @@ def verify_certificates(host: PodHost, statefulset: StatefulSet) -> None:
         require(check_certificates(host.name, certificates, CERTIFICATE_DAYS))
         if certificates.unread:
             skip(certificates.unread)
+
+
+def verify_upgrade(statefulset: StatefulSet) -> None:
+    """Be the step that warns of what would break an upgrade to etcd 3.6."""
+    survey = statefulset.survey
+    members: dict[str, ServingMember | None] = dict.fromkeys(survey.replicas)
+    for name, replica in survey.replicas.items():
+        if replica.pod and replica.status and replica.members:
+            settings = survey.workload.settings(name, replica.pod)
+            members[name] = ServingMember(
+                host=MemberContainer(statefulset.run.session.kubectl, replica.pod),
+                version=replica.status.version,
+                listed=replica.members.members,
+                snap_dir=f"{settings.data_dir}/member/snap",
+                wal_dir=settings.wal_dir or default_wal_dir(settings.data_dir),
+            )
+    report_upgrade(members)
 
 
 def save_snapshot(host: PodHost, statefulset: StatefulSet) -> None:

@@ -551,6 +551,8 @@ class Noted:
     """Its step cannot tell whether this manual task is done, so every later run of the recovery lists it."""
     subject: str = ""
     """The work that a note with the topic `postponed` leaves for a later run."""
+    code: str = ""
+    """The problem code of a warning."""
 
 
 @dataclass(frozen=True)

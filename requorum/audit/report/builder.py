@@ -78,7 +78,9 @@ class _Step:
             case records.WaitBegan():
                 events.append(WaitReport(entry.at, "", record.what, record.seconds))
             case records.Noted():
-                events.append(NoteReport(entry.at, record.host, record.text, record.topic, record.is_lasting))
+                events.append(
+                    NoteReport(entry.at, record.host, record.text, record.topic, record.is_lasting, record.code)
+                )
             case records.HostAwaited():
                 full = f" Run {record.found_by} found it unreachable." if record.found_by else ""
                 text = f"{record.host} has not responded to SSH for {record.seconds:.1f} s of this run.{full}"

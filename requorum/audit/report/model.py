@@ -59,6 +59,7 @@ class NoteReport:
     text: str
     topic: NoteTopic
     is_lasting: bool = False
+    code: str = ""
 
 
 @dataclass(frozen=True, slots=True)

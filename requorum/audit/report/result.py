@@ -33,7 +33,9 @@ def describe_run(directory: Path) -> dict[str, object]:
         "evidence": verdict.proof if verdict else (),
         "data_loss": verdict.loss if verdict else "",
         "manual_tasks": ended.by_hand if ended else (),
-        "notes": [{"host": note.host, "text": note.text} for note in events if isinstance(note, NoteReport)],
+        "notes": [
+            {"host": note.host, "text": note.text, "code": note.code} for note in events if isinstance(note, NoteReport)
+        ],
         "failures": [_describe_failure(step) for step in failed],
         "changes": [
             {

@@ -72,6 +72,8 @@ class Db:
     """The version that all members had reached, such as 3.5.0. An older minor release refuses to start on this data."""
     auth_revision: int = 1
     """Raised by every change of users or roles, even while authentication is disabled."""
+    voters: tuple[int, ...] = ()
+    """The voters in Raft's own membership; empty before 3.5."""
 
 
 def read_db() -> Generator[list[Range], list[bytes], Db]:
@@ -114,6 +116,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         auth=auth,
         cluster_version=items[b"cluster"].get(b"clusterVersion", b"")[:20].decode(errors="replace"),
         auth_revision=_number(items[b"auth"], b"authRevision") or 1,
+        voters=_read_ids(meta.get(b"confState", b"{}"), "voters"),
     )
 
 
@@ -253,10 +256,12 @@ def read_member(key: bytes, value: bytes) -> DbMember:
 
 def read_learners(conf_state: bytes | None) -> tuple[int, ...] | None:
     """Decode the learners in the stored `confState`, if there is one. Raises DataError."""
-    if conf_state is None:
-        return None
+    return None if conf_state is None else _read_ids(conf_state, "learners")
+
+
+def _read_ids(conf_state: bytes, field: str) -> tuple[int, ...]:
     try:
-        return tuple(int(found) for found in json.loads(conf_state).get("learners") or ())
+        return tuple(int(member_id) for member_id in json.loads(conf_state).get(field) or ())
     except JSON_ERRORS as error:
         raise DataError(
             f"expected Raft's members in JSON, found {len(conf_state)} other bytes ({type(error).__name__})"

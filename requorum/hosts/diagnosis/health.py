@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from requorum.common import invocation
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.etcd.api.responses import Member
-from requorum.etcd.versions import capabilities
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
 from requorum.hosts.diagnosis.unknown_facts import check_all_known
@@ -282,35 +281,3 @@ def _finish_recovery() -> str:
         f"If a recovery is unfinished, finish it with `{invocation.command('recovery')}`.\n"
         f"For a preview that changes nothing, run `{invocation.command('plan')}`."
     )
-
-
-def upgrade_notes(diagnosis: HostDiagnosis, hosts: Iterable[HostFacts]) -> list[str]:
-    """Return a warning if members have joined as learners, and a host's etcd does not store their promotion."""
-    hosts = list(hosts)
-    adds_members = bool(set(diagnosis.joiners) & set(diagnosis.others))
-    if diagnosis.verdict is Verdict.RESTORE:
-        return []  # Restored members start as voters, so none is promoted.
-    if not adds_members and not any(map(_has_earlier_join, hosts)):
-        return []
-    versions = {facts.machine.etcd_version: capabilities(facts.machine.etcd_version) for facts in hosts}
-    affected = [version for version, can in versions.items() if can.has_learners and not can.stores_promotions]
-    if not affected:
-        return []
-    return [
-        "Before you upgrade to etcd 3.6, upgrade every member to 3.5.26 or a later 3.5. "
-        f"The database of etcd {' and '.join(affected)} still lists rejoined members as learners, so 3.6 may not start."
-    ]
-
-
-def _has_earlier_join(facts: HostFacts) -> bool:
-    """Return whether a host lists a learner, or a member that an interrupted run of this recovery has added."""
-    listed = facts.api.members or facts.data
-    if listed is None or len(listed.members) < 2:
-        return False
-    if any(member.is_learner for member in listed.members):
-        return True
-    if facts.marker is None or not facts.marker.members:
-        return False  # There is no earlier member list to compare with.
-    if facts.marker.restore:
-        return False  # A restore gives every member a new ID without a join.
-    return any(member.id not in facts.marker.member_ids for member in listed.members)

@@ -187,6 +187,13 @@ def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
             note(line if isinstance(line, str) else str(line), topic)
 
 
+def warn(problem: Problem) -> None:
+    """Note a problem that fails no step, with its code."""
+    context = current_step()
+    text = f"Warning: [{problem.code}] {problem}"
+    context.run.journal.add(Noted(context.id, context.host, text, code=problem.code))
+
+
 def skip(reason: str) -> NoReturn:
     """End the step as skipped, because it cannot be evaluated or does not apply. Later steps still run."""
     raise pytest.skip.Exception(reason)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import base64
 import shlex
 from collections.abc import Generator
+from typing import Protocol
 
 from requorum.etcd.storage.backend import Value, serve
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
-from requorum.remote import Remote, RemoteError
+from requorum.remote import RemoteError, Result
 
 _GUESSED_BYTES = 1 << 20
 _ANY_FILE = ""
@@ -22,8 +23,17 @@ A recovery reads the same ones again before each risky step. The copies of a dat
 """
 
 
+class FileHost(Protocol):
+    """Runs scripts where a member's files are, as `Remote` does."""
+
+    @property
+    def name(self) -> str: ...
+
+    def run(self, script: str, *, seconds: float, clients_data: bool) -> Result: ...
+
+
 def read_database(
-    remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Value], name: str = "db"
+    remote: FileHost, snap: str, reader: Generator[list[Range], list[bytes], Value], name: str = "db"
 ) -> Value:
     """Run `reader` on the database in a host's `snap` directory, transferring only the blocks it asks for.
 

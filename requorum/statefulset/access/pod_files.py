@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from requorum.common.threads import read_each
 from requorum.etcd.tls.clocks import ClockOffset
@@ -23,6 +23,23 @@ _NEEDS_POD = (
     "etcd's image has no shell to read the certificates with; "
     "`requorum recover --preconditions` reads them through temporary pods"
 )
+
+
+@dataclass(frozen=True)
+class MemberContainer:
+    """Runs a script that only reads in a member's own container. Without a shell, the script fails."""
+
+    kubectl: Kubectl
+    pod: Pod
+
+    @property
+    def name(self) -> str:
+        return self.pod.name
+
+    def run(self, script: str, *, seconds: float, clients_data: bool) -> Result:
+        # Debian's sh may lack pipefail, which BusyBox has. The journal never gets the output.
+        in_best_shell = 'exec "$(command -v bash || echo sh)" -c "$1"'
+        return _run_in_member(self.kubectl, self.pod, "read the member's files", in_best_shell, script)
 
 
 def survey_certificates(surveyor: Surveyor, survey: Survey) -> dict[str, PodCertificates]:

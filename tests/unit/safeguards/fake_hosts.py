@@ -248,6 +248,8 @@ class FakeRemote:
             return _join([*self._read_process(), "--- and ---", "094B 094C" if self._member.is_running else ""])
         if heading == "#: look for Patroni's data":
             return "no\n"
+        if heading == "#: look for v2 data":
+            return "0\n0\n"
         if heading == "#: search the database for keys of Kubernetes":
             raise CommandError  # grep finds none.
         if heading == "#: search for snapshots":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import os
 import re
@@ -189,6 +190,13 @@ class FakeKubectl(Kubectl):
             return b""
         if script == '! test "$@" || echo yes' and arguments[0] == "-f":
             return b"yes\n" if arguments[1] in disk else b""
+        if script.startswith('exec "$(command -v bash'):
+            return self._run_script(name, arguments[0], [])
+        if blocks := re.findall(r"(?m)^dd if=(\S+) skip=(\d+) count=(\d+) ", script):
+            parts = [disk.get(path, b"")[int(at) :][: int(count)] for path, at, count in blocks]
+            return b"".join(base64.b64encode(part) + b"\n" for part in parts)
+        if script.startswith("#: look for v2 data"):
+            return b"0\n0\n"
         if script == "date +%s":
             return f"{time.time():.0f}\n".encode()
         if script == load_script("etcdctl.sh") and arguments[0] == "etcdctl":

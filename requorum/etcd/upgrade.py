@@ -1,0 +1,96 @@
+"""What in a member's data would break an upgrade to etcd 3.6, and the remedies that etcd documents.
+
+Up to 3.5, etcd takes its members from the v2 store, and nothing notices a wrong list in the database. 3.6 takes them
+from the database, and refuses v2 data. Sources: etcd's guide for that upgrade, its issues 19557, 20793 and 20967, and
+in 3.6 `etcdserver/bootstrap.go`, `etcdserver/apply_v2.go` and `IsMetaStoreOnly`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Set
+from dataclasses import dataclass
+
+from requorum.common.problems import Problem
+from requorum.common.text import plural
+from requorum.etcd.storage.backend import Db
+from requorum.etcd.versions import capabilities, release_of
+
+V2_CONTENT = r'"Path":"/(1|2/[^/"]+)/[^_]'
+"""Matches a v2 key, user or role in a Raft snapshot. etcd's own check overlooks hidden keys, which begin with `_`."""
+
+_REPAIR_MEMBERS = "Before you upgrade to 3.6, run every member on 3.5.26 or a later 3.5, which repairs this."
+_REMOVE_V2 = (
+    "Before you upgrade to 3.6, migrate or delete the v2 keys and users, and disable the v2 API. Then restart each "
+    "member once with `--snapshot-count=1`. `etcdutl check v2store` of 3.5.32 or later verifies the result."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacles:
+    """What was found in one member's data."""
+
+    leftovers: frozenset[int] = frozenset()
+    """The IDs that the database lists although they are not members."""
+    stored_learners: frozenset[int] = frozenset()
+    """The voters that the database lists as learners."""
+    has_v2_data: bool = False
+    has_shared_urls: bool = False
+    """Several listed members have one peer URL. All but one are leftovers, but it is unknown which."""
+
+
+def is_before_upgrade(version: str) -> bool:
+    """Return whether an etcd version is known to be older than 3.6."""
+    return capabilities(version).has_v2
+
+
+def compare_members(db: Db, voters: Set[int], learners: Set[int], pending: Set[int] = frozenset()) -> Obstacles:
+    """Compare the database's list with the real members, except for those with a change that it has yet to apply."""
+    stored = [member for member in db.members if member.id not in pending]
+    leftovers = {member.id for member in stored} - voters - learners
+    stored_learners = {member.id for member in stored if member.is_learner and member.id in voters}
+    return Obstacles(frozenset(leftovers), frozenset(stored_learners))
+
+
+def v2_request_pattern(version: str) -> str:
+    """Return what matches the beginning of a WAL entry's data if 3.6 would panic on it. It suits `grep -P` too.
+
+    Only etcd's own writes below /0 are harmless. Before 3.5, every health probe leaves a QGET. Those are not reported,
+    because such a cluster has to run on 3.5 first.
+    """
+    methods = "PUT|POST|DELETE|SYNC" + ("|QGET" if release_of(version) >= (3, 5) else "")
+    return rf"\x08[\x80-\xff]{{0,9}}[\x01-\x7f]\x12[\x03-\x06]({methods})\x1a(?![\x01-\x7f]/0/)"
+
+
+def describe_obstacles(obstacles_by_place: Mapping[str, Obstacles]) -> list[Problem]:
+    """Return one warning for each kind of obstacle. A place is a host, a pod or a path; it is empty if it is obvious."""
+    leftovers = {place: obstacles.leftovers for place, obstacles in obstacles_by_place.items() if obstacles.leftovers}
+    learners = {place: obstacles.stored_learners for place, obstacles in obstacles_by_place.items()}
+    learners = {place: ids for place, ids in learners.items() if ids}
+    with_v2_data = [place for place, obstacles in obstacles_by_place.items() if obstacles.has_v2_data]
+    with_shared_urls = [place for place, obstacles in obstacles_by_place.items() if obstacles.has_shared_urls]
+    problems = []
+    if leftovers or with_shared_urls:
+        former = _name_ids(leftovers, "former member") if leftovers else "former members"
+        places = _name_places([*leftovers, *with_shared_urls])
+        summary = f"The database{places} still lists {former}, which etcd 3.6 would bring back."
+        problems.append(Problem("upgrade-leftover-members", "", summary, _REPAIR_MEMBERS))
+    if learners:
+        summary = (
+            f"The database{_name_places(learners)} lacks the promotion of {_name_ids(learners, 'voter')}. "
+            "etcd 3.6 may refuse to start with too many learners."
+        )
+        problems.append(Problem("upgrade-stored-learners", "", summary, _REPAIR_MEMBERS))
+    if with_v2_data:
+        summary = f"There are v2 keys or requests in the data{_name_places(with_v2_data)}. etcd 3.6 would not start."
+        problems.append(Problem("upgrade-v2-data", "", summary, _REMOVE_V2))
+    return problems
+
+
+def _name_places(places: Iterable[str]) -> str:
+    names = ", ".join(places)
+    return f" of {names}" if names else ""
+
+
+def _name_ids(ids_by_place: Mapping[str, Set[int]], noun: str) -> str:
+    ids = sorted(set[int]().union(*ids_by_place.values()))
+    return f"{plural(len(ids), noun)} ({', '.join(f'{member_id:x}' for member_id in ids)})"

@@ -1,0 +1,104 @@
+"""Look for obstacles to etcd 3.6 in the files of serving members. Only a few kilobytes are transferred."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from requorum.common.problems import Problem
+from requorum.common.shell import call, shell_script
+from requorum.common.threads import read_each
+from requorum.etcd.api.responses import Member
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.etcd.storage.membership import voter_ids_of
+from requorum.etcd.storage.protobuf import varint
+from requorum.etcd.upgrade import (
+    V2_CONTENT,
+    Obstacles,
+    compare_members,
+    describe_obstacles,
+    is_before_upgrade,
+    v2_request_pattern,
+)
+from requorum.remote import RemoteError
+from requorum.remote.probes.database import FileHost, read_database
+
+_ENTRY_HEAD = r"\x18([\x80-\xff]{0,9}[\x01-\x7f])\x22[\x80-\xff]{0,4}[\x01-\x7f]"
+"""Matches the index of a raftpb.Entry, and the length of its data."""
+_ATTEMPTS = 5
+
+
+@dataclass(frozen=True)
+class ServingMember:
+    host: FileHost
+    version: str
+    listed: Sequence[Member]
+    """The member list that it reports."""
+    snap_dir: str
+    wal_dir: str
+
+
+@dataclass(frozen=True)
+class UpgradeFindings:
+    problems: list[Problem]
+    unknown: str
+    """What could not be determined; empty if everything was."""
+
+
+def examine_upgrade(members: Mapping[str, ServingMember | None]) -> UpgradeFindings:
+    """Return the obstacles of the members that run an etcd before 3.6. None stands for one that does not serve."""
+    older = {name: member for name, member in members.items() if member and is_before_upgrade(member.version)}
+    if not older and any(members.values()):
+        return UpgradeFindings([], "")
+    unread = {name for name, member in members.items() if member is None}
+
+    def examine(name: str) -> Obstacles:
+        obstacles = Obstacles()
+        try:
+            obstacles = read_member_obstacles(older[name])
+            return replace(obstacles, has_v2_data=_has_v2_data(older[name]))
+        except (DataError, RemoteError, ValueError):
+            unread.add(name)
+            return obstacles
+
+    problems = describe_obstacles(read_each(older, examine))
+    unknown = (
+        f"it is unknown whether the data of {', '.join(sorted(unread))} suits etcd 3.6. That takes a serving member, "
+        "access to its files, a shell and GNU grep. `requorum inspect` can tell from a copy"
+    )
+    return UpgradeFindings(problems, unknown if unread else "")
+
+
+def read_member_obstacles(member: ServingMember) -> Obstacles:
+    """Compare a member's database with its member list. Raises DataError and RemoteError."""
+    voters = voter_ids_of(member.listed)
+    learners = {listed.id for listed in member.listed} - voters
+    return compare_members(_read_busy_database(member), voters, learners)
+
+
+def _read_busy_database(member: ServingMember) -> Db:
+    for _ in range(_ATTEMPTS - 1):
+        try:
+            return read_database(member.host, member.snap_dir, read_db())
+        except ConcurrentWriteError:
+            continue
+    return read_database(member.host, member.snap_dir, read_db())
+
+
+def _has_v2_data(member: ServingMember) -> bool:
+    """Return whether 3.6 would find v2 data in what it loads at its start. Raises ValueError and RemoteError."""
+    pattern = _ENTRY_HEAD + v2_request_pattern(member.version)
+    search = call("print_v2_data", member.snap_dir, member.wal_dir, V2_CONTENT, pattern)
+    script = f"#: look for v2 data\nset -o pipefail\n{shell_script('remote/probes/v2_data.sh')}{search}"
+    result = member.host.run(script, seconds=60, clients_data=True)
+    if result.exit != 0:
+        raise ValueError(result.stderr)
+    snapshot_index, content_count, *requests = result.stdout.split()
+    if int(content_count):
+        return True
+    # Older requests stay in the WAL, but are not replayed.
+    matches = re.finditer(pattern.encode(), base64.b64decode("".join(requests)))
+    return any(varint(match[1], 0)[0] > int(snapshot_index) for match in matches)
