@@ -76,7 +76,10 @@ def read_member_obstacles(member: ServingMember) -> Obstacles:
     """Compare a member's database with its member list. Raises DataError and RemoteError."""
     voters = voter_ids_of(member.listed)
     learners = {listed.id for listed in member.listed} - voters
-    return compare_members(_read_busy_database(member), voters, learners)
+    db = _read_busy_database(member)
+    if voters.isdisjoint(stored.id for stored in db.members):  # etcd may see other files at this path.
+        raise DataError(f"the database in {member.snap_dir} belongs to another cluster")
+    return compare_members(db, voters, learners)
 
 
 def _read_busy_database(member: ServingMember) -> Db:

@@ -19,7 +19,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import load
 from requorum.plugin.steps.failure import StepFailedError
-from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
+from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step, warn
 from requorum.run.executor import Executor
 from requorum.run.verdict import Verdict
 from tests.plugin.small_project import ORDER, Project
@@ -127,6 +127,13 @@ def test_a_note_does_not_repeat_the_host_of_its_step(begin: Callable[[Mode], Ste
     records = [entry.record for entry in context.run.journal.entries()]
     notes = [(record.host, record.text) for record in records if isinstance(record, Noted)]
     assert notes == [("a", "It lacks c.\nAdd it."), ("a", "b: It lacks c.\nAdd it.")]
+
+
+def test_a_warning_shows_and_records_its_code(begin: Callable[[Mode], StepContext]) -> None:
+    context = begin("checks")
+    warn(Problem("upgrade-v2-data", "", "It has v2 keys.", "Delete them."))
+    [noted] = [entry.record for entry in context.run.journal.entries() if isinstance(entry.record, Noted)]
+    assert (noted.code, noted.text) == ("upgrade-v2-data", "Warning: [upgrade-v2-data] It has v2 keys.\nDelete them.")
 
 
 def test_the_executor_cannot_be_used_outside_the_action(begin: Callable[[Mode], StepContext]) -> None:

@@ -186,6 +186,13 @@ def test_files_that_cannot_be_read_are_not_called_clean(tmp_path: Path, missing:
     assert "etcd-0" in examine(tmp_path).unknown
 
 
+def test_the_files_of_another_cluster_are_no_evidence(tmp_path: Path) -> None:
+    write_files(tmp_path, (member(4), member(5)))
+    findings = examine(tmp_path)
+    assert findings.unknown
+    assert findings.problems == []
+
+
 def test_a_pod_is_read_through_its_own_shell(tmp_path: Path) -> None:
     def attempt(words: list[str], **_: str) -> Result:
         return LocalFiles().run(shlex.join(words[words.index("--") + 1 :]), seconds=30, clients_data=True)
