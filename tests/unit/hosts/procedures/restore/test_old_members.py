@@ -43,6 +43,7 @@ def contents_of(path: Path) -> Contents:
 def shell(tmp_path: Path) -> LocalShell:
     """Return a host whose `snapshot restore` only copies the file."""
     restore = 'mkdir -p "${!#}/member/snap" && cp "$3" "${!#}/member/snap/db"'
+    stand_in(tmp_path / "bin", "etcdutl", restore)  # Otherwise the one beside another test's etcd would be used.
     return LocalShell(stand_in(tmp_path / "bin", "etcdctl", restore))
 
 
