@@ -11,6 +11,7 @@ from requorum.statefulset.api import (
     StatefulSet,
     action,
     note,
+    note_each,
     postcondition,
     precondition,
     save_snapshot,
@@ -101,3 +102,4 @@ def test_join(host: PodHost, statefulset: StatefulSet) -> None:
         executor.apply(statefulset.operations.join(host.name))
     with postcondition("the member serves"):
         wait_for(lambda: statefulset.check_serving([host.name]), [], statefulset.start_seconds)
+    note_each(statefulset.advise_on_join(), topic="manual-task")
