@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.plugin.steps.assertions import require
-from requorum.plugin.steps.step import current_step, note_each, postcondition, skip
+from requorum.plugin.steps.step import current_step, note_each, postcondition, skip, warn
 from requorum.run.performance.findings import Findings, Performance
 
 
@@ -22,7 +22,9 @@ def _performance() -> Performance:
 
 
 def _verify(findings: Findings, expected: str) -> None:
-    note_each(findings.remarks)
+    for problem in findings.having("warning"):
+        warn(problem)
+    note_each(map(str, findings.having("note")))
     if findings.unknown:
         skip(findings.unknown)
     with postcondition(expected):

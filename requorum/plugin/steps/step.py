@@ -31,6 +31,7 @@ from requorum.remote.testinfra import commands_go_to
 from requorum.run.base_run import BaseRun
 from requorum.run.deferred import NEEDS_LOST_QUORUM, DeferredError
 from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
+from requorum.run.performance.findings import with_code
 from requorum.run.roles import CONTROL_NODE
 from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
@@ -190,7 +191,7 @@ def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
 def warn(problem: Problem) -> None:
     """Note a problem that fails no step, with its code."""
     context = current_step()
-    text = f"Warning: [{problem.code}] {problem}"
+    text = f"Warning: {with_code(problem)}"
     context.run.journal.add(Noted(context.id, context.host, text, code=problem.code))
 
 

@@ -33,12 +33,6 @@ class Findings:
     def failures(self) -> list[Problem]:
         return self.having("failure")
 
-    @property
-    def remarks(self) -> list[str]:
-        """The findings that fail no check, in words."""
-        warnings = [f"Warning: {with_code(problem)}" for problem in self.having("warning")]
-        return [*warnings, *map(str, self.having("note"))]
-
 
 def with_code(warning: Problem) -> Problem:
     """Return a warning whose summary shows its code, so that the operator can look it up."""

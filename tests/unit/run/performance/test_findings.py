@@ -78,7 +78,9 @@ def test_a_fast_cluster_has_no_finding_and_takes_no_time(measure, clock):
 def test_a_bad_hour_last_month_is_only_a_note(measure, clock):
     performance = measure(second={"past_syncs": BAD_HOUR})
     assert listed(performance) == listed(performance, "note") == {("disk-below-goal", "m2")}
-    assert "10 % of its WAL syncs took over 2.0 s in the 30 days since etcd started" in performance.speed.remarks[0]
+    assert "10 % of its WAL syncs took over 2.0 s in the 30 days since etcd started" in str(
+        performance.speed.having("note")[0]
+    )
     assert clock.seconds == 0
 
 
