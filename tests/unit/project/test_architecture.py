@@ -75,9 +75,14 @@ def test_the_library_never_asserts() -> None:
     assert [path for path in files("requorum") if any(isinstance(node, ast.Assert) for node in nodes(path))] == []
 
 
+def is_applying_change(node: ast.AST) -> bool:
+    """A change may extend its base class's `do`, which only the executor can have called."""
+    return isinstance(node, ast.Attribute) and node.attr == "do" and ast.unparse(node.value) != "super()"
+
+
 def test_only_the_executor_applies_changes() -> None:
     paths = files("requorum", "runbook", "checks")
-    users = [path for path in paths if any(isinstance(one, ast.Attribute) and one.attr == "do" for one in nodes(path))]
+    users = [path for path in paths if any(map(is_applying_change, nodes(path)))]
     assert users == [PROJECT / "requorum/run/executor.py"]
 
 
