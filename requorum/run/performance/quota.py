@@ -103,7 +103,8 @@ def _describe_gains(file_bytes: int, used_bytes: int | None, live_bytes: int | N
 def _choose_relief(databases: Sequence[Database], fullest: Database, quota: int, live_bytes: int | None) -> Relief:
     """Return the mildest way to get below the warning. Only a compaction takes anything from clients."""
     limit = WARNING_SHARE * quota
-    remaining = fullest.defragmented_bytes
+    # A member that would gain little is skipped, and keeps its free pages.
+    remaining = fullest.defragmented_bytes if fullest.is_worth_defragmenting else fullest.file_bytes
     compacts = remaining >= limit and (live_bytes is None or remaining - live_bytes >= WORTHWHILE_SHARE * quota)
     if compacts:
         remaining = live_bytes or 0

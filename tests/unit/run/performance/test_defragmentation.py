@@ -74,3 +74,11 @@ def test_no_command_is_advised_that_would_be_refused():
     assert offer is None
     assert "The disk is full" in problem.remedy
     assert "--defragment" not in problem.remedy
+
+
+def test_history_is_compacted_if_the_free_pages_alone_are_not_worth_a_stall():
+    findings, _ = judge_size(databases(820, 790, live_bytes=10 * MB), may_stall=True)
+    [problem] = findings.having("warning")
+    assert "Compact the history" in problem.remedy
+    assert "--defragment" in problem.remedy
+    assert "The current keys need most of the quota" not in problem.remedy
