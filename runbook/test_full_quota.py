@@ -65,7 +65,7 @@ def full_once_once(roles: Roles) -> tuple[str, ...]:
 
 
 @role
-def defragmenting(roles: Roles) -> tuple[str, ...]:
+def defragmenting_once(roles: Roles) -> tuple[str, ...]:
     """Select the control node, if the run only defragments a healthy cluster."""
     is_healthy = roles.diagnosis.verdict is Verdict.HEALTHY
     return roles.hosts(Role.CONTROL_NODE) if is_healthy and roles.diagnosis.to_defragment else ()
@@ -135,7 +135,7 @@ def test_defragment(cluster: Cluster) -> None:
     defragment_in_turns(cluster, FreeSpace(cluster.run).members)
 
 
-@step(47.26, "Defragment the healthy members, the leader last", on=defragmenting, when=ANSWERS)
+@step(47.26, "Defragment the healthy members, the leader last", on=defragmenting_once, when=ANSWERS)
 def test_defragment_healthy(cluster: Cluster) -> None:
     """This changes no key, so it needs neither a marker nor a backup. A member that would gain little is left out."""
     defragment_in_turns(cluster, cluster.diagnosis.members)

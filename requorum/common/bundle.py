@@ -30,7 +30,7 @@ def has_step_function(name: str) -> bool:
 
 def can_defragment() -> bool:
     """Return whether the runbook can defragment a healthy cluster. A site's copy of an earlier one cannot."""
-    return has_step_function("defragmenting")
+    return has_step_function("defragmenting_once")
 
 
 def cache_directory() -> Path:
