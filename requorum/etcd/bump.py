@@ -132,7 +132,9 @@ def decide_bump(
         problems = tuple(_refusal(host, _describe_old_tools(version), upgrade) for host, version in old.items())
         return skipped(Reason.OLD_TOOLS, _describe_old_tools(next(iter(old.values()))), problems)
     if obstacles:
-        problems = tuple(_refusal(one.host, one.summary, f"{one.remedy}\nOtherwise: ") for one in obstacles)
+        problems = tuple(
+            _refusal(obstacle.host, obstacle.summary, f"{obstacle.remedy}\nOtherwise: ") for obstacle in obstacles
+        )
         return skipped(Reason.DATA_DIRECTORY, obstacles[0].headline, problems)
     if absent_quorum and not wanted:
         away = ", ".join(absent_quorum)

@@ -138,8 +138,8 @@ def capabilities(version: str | Version) -> Capabilities:
 
 def numbers_of(version: str) -> Version:
     """Return the numbers of a version, such as (3, 4, 23); empty if it is unknown."""
-    found = re.match(r"\d{1,9}(\.\d{1,9}){1,2}(?!\d)", version)
-    return tuple(map(int, found[0].split("."))) if found else ()
+    match = re.match(r"\d{1,9}(\.\d{1,9}){1,2}(?!\d)", version)
+    return tuple(map(int, match[0].split("."))) if match else ()
 
 
 def release_of(version: str) -> Version:

@@ -135,17 +135,21 @@ class Files:
         if text is None:
             return {}
         try:
-            found = variables(text, path, dialect, is_needed=lambda key: dialect is Dialect.SYSTEMD and "ETCD" in key)
+            assignments = variables(
+                text, path, dialect, is_needed=lambda key: dialect is Dialect.SYSTEMD and "ETCD" in key
+            )
         except EnvFileError as error:
             raise ConfigError(str(error)) from None
         newline = "\r\n" if text.endswith("\r\n") else "\n"
         gap = "" if not text or text.endswith("\n") else newline
         gap += newline if text.rstrip("\r\n").endswith("\\") else ""  # a blank line ends a continued one
-        is_quoted = dialect is Dialect.SYSTEMD and any(text.startswith('"', one.start) for one in found.values())
+        is_quoted = dialect is Dialect.SYSTEMD and any(
+            text.startswith('"', word.start) for word in assignments.values()
+        )
         line = '{variable}="{value}"' if is_quoted else "{variable}={value}"
         slot = Slot(Span(path, len(text), len(text)), gap + line + newline)
         self.slots.append(slot)
-        return {key: Value(of_word(path, one), slot) for key, one in found.items() if one.is_known}
+        return {key: Value(of_word(path, word), slot) for key, word in assignments.items() if word.is_known}
 
     def where(self, text: Traced) -> str:
         span = origin(text)

@@ -76,8 +76,8 @@ def command_in_container(command: Command, files: Files) -> Command | None:
     inherits |= CALLERS_ENVIRONMENT in map(plain, computed_files)
     environment = dict(command.environment) if inherits else {}
     for path, word in env_files.items():
-        found = files.load_environment(path, word, Dialect.DOCKER, optional=False)
-        environment |= {key: _intended(value) for key, value in found.items()}
+        variables = files.load_environment(path, word, Dialect.DOCKER, optional=False)
+        environment |= {key: _intended(value) for key, value in variables.items()}
     place = traced.before(rest[0])
     slot = Slot(place, "-e {variable}={value} ") if place else None
     for word in options.get("--env", ()):
@@ -87,7 +87,9 @@ def command_in_container(command: Command, files: Files) -> Command | None:
         elif key in command.environment:
             environment[key] = Value(command.environment[key].text, slot)
         elif key.endswith("*") and command.program == "podman":
-            environment |= {name: one for name, one in command.environment.items() if name.startswith(key[:-1])}
+            environment |= {
+                name: variable for name, variable in command.environment.items() if name.startswith(key[:-1])
+            }
     sources = _sources(options)
     mounts = _locate(sources, command.program, files)
     hidden = {target: f"the volume {plain(sources[target])}" for path, target in mounts if not path}
@@ -158,23 +160,23 @@ def _volume_root(engine: str, files: Files) -> str:
 
 def _ports(words: Sequence[Traced]) -> Iterator[Port]:
     """Yield the TCP ports that are published on a fixed port of the host."""
-    for found in filter(None, (_PUBLISHED.fullmatch(plain(word)) for word in words)):
-        address, published, first, last = found.groups("")
+    for match in filter(None, (_PUBLISHED.fullmatch(plain(word)) for word in words)):
+        address, published, first, last = match.groups("")
         for offset, target in enumerate(range(int(first), int(last or first) + 1)):
             yield Port("" if UNKNOWN in address else address, int(published) + offset, target)
 
 
 def _entrypoint(word: Traced) -> list[Traced]:
     """Return the words of `--entrypoint`. Podman also accepts a list in JSON."""
-    text, chars = plain(word), tuple(one for one in word if one.char)
+    text, chars = plain(word), tuple(char for char in word if char.char)
     if not text.lstrip().startswith("["):
         return [word] if text else []
-    items = (chars[slice(*found.span(1))] for found in re.finditer(r'"((?:[^"\\]|\\.)*)"', text))
-    return [traced.expand(item, _JSON_ESCAPE, lambda found: given(json.loads(f'"{found[0]}"'))) for item in items]
+    items = (chars[slice(*match.span(1))] for match in re.finditer(r'"((?:[^"\\]|\\.)*)"', text))
+    return [traced.expand(item, _JSON_ESCAPE, lambda escape: given(json.loads(f'"{escape[0]}"'))) for item in items]
 
 
 def _split(word: Traced, separator: str) -> list[Traced]:
-    return [tuple(part) for is_gap, part in groupby(word, lambda one: one.char == separator) if not is_gap]
+    return [tuple(part) for is_gap, part in groupby(word, lambda char: char.char == separator) if not is_gap]
 
 
 def _fields(word: Traced) -> dict[str, Traced]:
@@ -220,12 +222,12 @@ def _sources(options: dict[str, list[Traced]]) -> dict[str, Traced]:
 
 def _locate(sources: Mapping[str, Traced], engine: str, files: Files) -> tuple[tuple[str, str], ...]:
     """Return the pairs of host path and container path. The former is empty for a volume that is not on the host."""
-    found, root = [], _volume_root(engine, files)
+    mounts, root = [], _volume_root(engine, files)
     for target, word in sources.items():
         source = plain(word)
         if source.startswith(("/", "$")) or UNKNOWN in source:
-            found.append((posixpath.normpath(source), target))
+            mounts.append((posixpath.normpath(source), target))
         else:
             files.named_volumes[source] = engine
-            found.append((files.volumes.get(source, Volume(f"{root}/{source}/_data")).path, target))
-    return tuple(found)
+            mounts.append((files.volumes.get(source, Volume(f"{root}/{source}/_data")).path, target))
+    return tuple(mounts)

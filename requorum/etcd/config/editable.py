@@ -68,5 +68,5 @@ def _own_results(current: EtcdConfig, original: EtcdConfig, moved: Sequence[str]
                 yield edit(original.texts, values)
                 # A value that was changed and changed back may have lost its line breaks, or got quotes for a comma.
                 for trial in (_TRIAL, f"{_TRIAL},{_TRIAL}"):
-                    between = {one: trial if one == "initial-cluster" else _TRIAL for one in settings}
+                    between = {setting: trial if setting == "initial-cluster" else _TRIAL for setting in settings}
                     yield edit(edit(original.texts, between), values)

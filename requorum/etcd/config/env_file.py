@@ -69,14 +69,14 @@ class EnvFile(ConfigSource):
         """Return the settings. Raises ConfigError for an uncertain value, and for a URL that etcd would refuse."""
         text = without_force(texts[self.path])
         try:
-            found = env_file.variables(text, self.path, self.dialect, is_needed=lambda key: bool(setting_of(key)))
+            assignments = env_file.variables(text, self.path, self.dialect, is_needed=lambda key: bool(setting_of(key)))
         except EnvFileError as error:
             raise ConfigError(printable(str(error))) from None
         intended = unquoted if self.dialect is Dialect.DOCKER else str
-        environment = {key: printable(intended(one.value)) for key, one in found.items()}
+        environment = {key: printable(intended(word.value)) for key, word in assignments.items()}
         settings = {
-            setting_of(key): Setting(environment[key], self.path, one.line)
-            for key, one in found.items()
+            setting_of(key): Setting(environment[key], self.path, word.line)
+            for key, word in assignments.items()
             if setting_of(key)
         }
         config = EtcdConfig(self, {self.path: text}, settings, environment, forced=text != texts[self.path])
@@ -103,8 +103,8 @@ def unquoted(value: str) -> str:
 def quoted_assignments(config: EtcdConfig) -> tuple[tuple[str, int, str], ...]:
     """Return the file, line and text of each variable that Docker would pass on with quotes or blanks."""
     return tuple(
-        (path, one.line, printable(f"{key}={one.value}"))
+        (path, word.line, printable(f"{key}={word.value}"))
         for path in (config.launch.env_files if config.launch else (config.path,))
-        for key, one in env_file.variables(config.texts[path], path, Dialect.DOCKER, is_needed=lambda _: False).items()
-        if one.value != unquoted(one.value)
+        for key, word in env_file.variables(config.texts[path], path, Dialect.DOCKER, is_needed=lambda _: False).items()
+        if word.value != unquoted(word.value)
     )

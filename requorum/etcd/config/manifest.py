@@ -72,7 +72,7 @@ class _Container:
 
     @property
     def variables(self) -> dict[str, _Written]:
-        return {setting_of(key): one for key, one in self.environment.items() if setting_of(key)}
+        return {setting_of(key): written for key, written in self.environment.items() if setting_of(key)}
 
     @property
     def settings(self) -> dict[str, _Written]:
@@ -80,11 +80,11 @@ class _Container:
 
     @property
     def values(self) -> dict[str, str]:
-        return {name: one.value for name, one in self.settings.items()}
+        return {name: written.value for name, written in self.settings.items()}
 
     def text_of(self, key: str) -> str:
-        found = child(self.node, key)
-        return found.value if isinstance(found, yaml.ScalarNode) else ""
+        node = child(self.node, key)
+        return node.value if isinstance(node, yaml.ScalarNode) else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,43 +114,43 @@ class ManifestSource(ConfigSource):
         if self.path not in texts:
             raise MissingFileError(self.path, "The kubelet")
         text = without_force(texts[self.path])
-        found = _read(text, self.path)
-        shadowed = tuple(name for name in found.flags if name in found.variables)
+        container = _read(text, self.path)
+        shadowed = tuple(name for name in container.flags if name in container.variables)
         launch = Launch(
-            found.program,
-            frozenset(found.flags),
-            image=found.text_of("image"),
-            container=found.text_of("name"),
-            volumes=found.volumes,
-            hosts=found.hosts,
+            container.program,
+            frozenset(container.flags),
+            image=container.text_of("image"),
+            container=container.text_of("name"),
+            volumes=container.volumes,
+            hosts=container.hosts,
             conflicts=shadowed if capabilities(self.version).refuses_flag_with_variable else (),
         )
         config = EtcdConfig(
             self,
             {self.path: text},
-            self._settings(found),
-            {key: one.value for key, one in found.environment.items() if UNKNOWN not in one.value},
+            self._settings(container),
+            {key: written.value for key, written in container.environment.items() if UNKNOWN not in written.value},
             forced=text != texts[self.path],
-            working_directory=found.text_of("workingDir"),
+            working_directory=container.text_of("workingDir"),
             launch=launch,
         )
         require_valid_urls(config)
         return replace(config, defaults=defaults_of(config))
 
-    def _settings(self, found: _Container) -> dict[str, Setting]:
+    def _settings(self, container: _Container) -> dict[str, Setting]:
         settings = {}
-        for name, one in found.settings.items():
-            where = f"{self.path}, line {one.line}"
-            if name == "config-file" and one.value:
+        for name, written in container.settings.items():
+            where = f"{self.path}, line {written.line}"
+            if name == "config-file" and written.value:
                 raise ConfigError(
-                    f"{where}: {one.spelling} makes etcd ignore its flags. In a static pod, Requorum needs the settings "
+                    f"{where}: {written.spelling} makes etcd ignore its flags. In a static pod, Requorum needs the settings "
                     f"as flags or variables. {_ONE_AT_A_TIME}"
                 )
-            if UNKNOWN not in one.value:
-                settings[name] = Setting(one.value, self.path, one.line, one.spelling)
+            if UNKNOWN not in written.value:
+                settings[name] = Setting(written.value, self.path, written.line, written.spelling)
             elif name in HARMLESS_SETTINGS:
                 raise ConfigError(
-                    f"{where}: the value of {one.spelling} comes from `valueFrom`, which only the kubelet can resolve. "
+                    f"{where}: the value of {written.spelling} comes from `valueFrom`, which only the kubelet can resolve. "
                     f"Write the value itself. {_ONE_AT_A_TIME}"
                 )
         return settings
@@ -167,8 +167,8 @@ class ManifestSource(ConfigSource):
 def with_force(text: str, path: str = "The manifest") -> str:
     """Return a manifest with `--force-new-cluster` as etcd's last argument, on lines of its own. Raises ConfigError."""
     text = without_force(text)
-    found = _read(text, path)
-    last, newline = found.arguments[-1], newline_of(text)
+    container = _read(text, path)
+    last, newline = container.arguments[-1], newline_of(text)
     at, indent = text.find("\n", _end(text, last)) + 1, _item_indent(text, last)
     forced = f"{text[:at]}{indent}{FORCE_MARK}{newline}{indent}{FORCE_ITEM}{newline}{text[at:]}"
     if indent is None or not at or not _has_effect(text, forced, path, "force-new-cluster", "true"):
@@ -212,16 +212,16 @@ def _host_aliases(pod: yaml.Node) -> Iterator[str]:
 
 
 def _environment(container: yaml.MappingNode) -> dict[str, _Written]:
-    found: dict[str, _Written] = {}
+    variables: dict[str, _Written] = {}
     for entry in items(child(container, "env")):
         name, node = child(entry, "name"), child(entry, "value")
         if not isinstance(name, yaml.ScalarNode):
             continue
         literal = node if isinstance(node, yaml.ScalarNode) else None
-        value = _expand(literal.value, found) if literal else UNKNOWN if child(entry, "valueFrom") else ""
-        if value or name.value in found or not setting_of(name.value):  # etcd ignores an empty variable
-            found[name.value] = _Written(value, name.value, literal, line_of(literal or name))
-    return found
+        value = _expand(literal.value, variables) if literal else UNKNOWN if child(entry, "valueFrom") else ""
+        if value or name.value in variables or not setting_of(name.value):  # etcd ignores an empty variable
+            variables[name.value] = _Written(value, name.value, literal, line_of(literal or name))
+    return variables
 
 
 def _expand(text: str, environment: Mapping[str, _Written]) -> str:
@@ -244,29 +244,29 @@ def _flags(words: tuple[yaml.Node, ...], environment: Mapping[str, _Written]) ->
 
 
 def _with_setting(text: str, path: str, setting: str, value: str) -> str:
-    found = _read(text, path)
-    written = found.settings.get(setting)
+    container = _read(text, path)
+    written = container.settings.get(setting)
     if written is not None and written.value == value:
         return text
     if written is not None and written.node is not None:
         head, tail = text[: written.node.start_mark.index], text[_end(text, written.node) :]
         edits: Iterable[str] = (head + form + tail for form in _forms(written.prefix + value, like=written.node))
     else:
-        edits = _insertions(text, found, setting, value)
+        edits = _insertions(text, container, setting, value)
     for edited in edits:
         if _has_effect(text, edited, path, setting, value):
             return edited
-    line = written.line if written else line_of(found.arguments[-1])
+    line = written.line if written else line_of(container.arguments[-1])
     name = written.spelling if written else f"--{setting}"
     raise ConfigError(f"{path}, line {line}: {name} cannot be set without changing other values.")
 
 
-def _insertions(text: str, found: _Container, setting: str, value: str) -> Iterator[str]:
+def _insertions(text: str, container: _Container, setting: str, value: str) -> Iterator[str]:
     """Yield the text with a new flag: after the one that precedes it in kubeadm's alphabetical order, or else last."""
-    earlier = [one.node for name, one in sorted(found.flags.items()) if name < setting and one.node]
-    if variable_of(setting) in found.environment:  # etcd would refuse to start with both
+    earlier = [flag.node for name, flag in sorted(container.flags.items()) if name < setting and flag.node]
+    if variable_of(setting) in container.environment:  # etcd would refuse to start with both
         return
-    for anchor in (*earlier[-1:], found.arguments[-1]):
+    for anchor in (*earlier[-1:], container.arguments[-1]):
         end, indent = _end(text, anchor), _item_indent(text, anchor)
         for form in _forms(f"--{setting}={value}", like=anchor):
             if indent is None:
@@ -290,8 +290,8 @@ def _has_effect(text: str, edited: str, path: str, setting: str, value: str) -> 
         before, after = _read(text, path), _read(edited, path)
     except ConfigError:
         return False
-    expected = {name: one for name, one in (before.values | {setting: value}).items() if one}
-    is_set = {name: one for name, one in after.values.items() if one} == expected
+    expected = {name: content for name, content in (before.values | {setting: value}).items() if content}
+    is_set = {name: content for name, content in after.values.items() if content} == expected
     return is_set and _without_settings(text, path) == _without_settings(edited, path)
 
 
@@ -318,5 +318,5 @@ def _end(text: str, scalar: yaml.Node) -> int:
 def _item_indent(text: str, item: yaml.Node) -> str | None:
     """Return the blanks in front of a list item's dash; None if the list is not in block style."""
     start = item.start_mark.index
-    found = re.fullmatch(r"( *)-[ \t]+", text[text.rfind("\n", 0, start) + 1 : start])
-    return found[1] if found else None
+    match = re.fullmatch(r"( *)-[ \t]+", text[text.rfind("\n", 0, start) + 1 : start])
+    return match[1] if match else None

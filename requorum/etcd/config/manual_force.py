@@ -38,9 +38,9 @@ def without_manual_force(text: str) -> str:
     return text
 
 
-def _unless_comment(found: re.Match[str]) -> str:
-    line = found.string[found.string.rfind("\n", 0, found.start()) + 1 :]
-    return found[0] if line.lstrip(" \t").startswith(("#", ";")) else ""
+def _unless_comment(match: re.Match[str]) -> str:
+    line = match.string[match.string.rfind("\n", 0, match.start()) + 1 :]
+    return match[0] if line.lstrip(" \t").startswith(("#", ";")) else ""
 
 
 def unforced_files(conf: EtcdConfig) -> dict[str, str]:
@@ -50,7 +50,7 @@ def unforced_files(conf: EtcdConfig) -> dict[str, str]:
     """
     texts = {path: without_manual_force(text) for path, text in conf.texts.items()}
     result = conf.source.parse(texts)
-    before, after = ({name: one.get(name) for name in one.settings if name != FORCE} for one in (conf, result))
+    before, after = ({name: config.get(name) for name in config.settings if name != FORCE} for config in (conf, result))
     if not is_off(result.get(FORCE)) or before != after:
         raise ConfigError(f"{conf.locate(FORCE)} is written in a way that Requorum cannot remove.")
     return {path: text for path, text in texts.items() if text != conf.texts[path]}

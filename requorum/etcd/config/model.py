@@ -177,8 +177,8 @@ class EtcdConfig:
 
     def get(self, setting: str, default: str = "") -> str:
         """Return the value of a setting, or `default` if it is not set."""
-        found = self.settings.get(setting)
-        return found.value if found else default
+        written = self.settings.get(setting)
+        return written.value if written else default
 
     def effective(self, setting: str) -> str:
         """Return the value that etcd uses for a setting, which may be its default."""
@@ -204,8 +204,8 @@ class EtcdConfig:
 
     def spell(self, setting: str) -> str:
         """Return the name of a setting as the operator would write it."""
-        found = self.settings.get(setting)
-        return (found.spelling if found else "") or self.source.spell(setting)
+        written = self.settings.get(setting)
+        return (written.spelling if written else "") or self.source.spell(setting)
 
     def locate(self, setting: str) -> str:
         """Return the name and file of a setting for a message, such as `ETCD_NAME in /etc/etcd/etcd.conf`."""
@@ -218,8 +218,8 @@ class EtcdConfig:
 
     def line_of(self, setting: str) -> int:
         """Return the line (from 1) on which a setting is written; 0 if it is not set."""
-        found = self.settings.get(setting)
-        return found.line if found else 0
+        written = self.settings.get(setting)
+        return written.line if written else 0
 
     def edits(self, settings: Mapping[str, str]) -> dict[str, str]:
         """Return the new content, by path, of each file that must change for these settings. Raises ConfigError."""
@@ -313,11 +313,13 @@ class EtcdConfig:
         for url in self.client_urls:
             parts = urlsplit(url)
             number = parts.port if url.startswith("http") and is_url(url) else None
-            found = [one for one in ports if one.published == number] or [one for one in ports if one.target == number]
-            advertised.append(f"{url.rpartition(':')[0]}:{found[0].published}" if found else url)
+            matching = [port for port in ports if port.published == number] or [
+                port for port in ports if port.target == number
+            ]
+            advertised.append(f"{url.rpartition(':')[0]}:{matching[0].published}" if matching else url)
             if parts.scheme == "http":
                 advertised[-1] = self.resolve_url(advertised[-1])
-            for port in found:
+            for port in matching:
                 address = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(port.address, port.address)
                 bound.append(f"{parts.scheme}://{f'[{address}]' if ':' in address else address}:{port.published}")
         return (*advertised, *(url for url in bound if url not in advertised))
@@ -439,13 +441,13 @@ def directory_of(mount_point: str, driver: str, options: Mapping[str, str]) -> s
 
 def parse_hosts(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
     """Return the pairs of name and address in values of `--add-host`. A name whose address is unknown is left out."""
-    found = []
+    pairs = []
     for entry in entries:
         with suppress(ValueError):
             names, written = re.split("[=:]", entry.lower(), maxsplit=1)
             address = "127.0.0.1" if written == "host-gateway" else str(ip_address(written.strip("[]")))
-            found += [(name.removesuffix("."), address) for name in re.split("[; ]", names) if PLAIN.fullmatch(name)]
-    return tuple(pair for pair in dict.fromkeys(found) if pair[0])
+            pairs += [(name.removesuffix("."), address) for name in re.split("[; ]", names) if PLAIN.fullmatch(name)]
+    return tuple(pair for pair in dict.fromkeys(pairs) if pair[0])
 
 
 def variable_of(setting: str) -> str:

@@ -62,10 +62,10 @@ class Quadlet:
         for word in self._words(self._all("Mount")):
             yield "--mount", given(re.sub(r"\b(source=|src=)([^,]+)", lambda m: m[1] + self._source(m[2]), plain(word)))
         pod = self._last(self._directives, "Pod")
-        for section, found in (("Container", self._directives), ("Pod", self._load(pod) if pod else ())):
+        for section, directives in (("Container", self._directives), ("Pod", self._load(pod) if pod else ())):
             for key, option in (("Network", "--network"), ("PublishPort", "--publish"), ("AddHost", "--add-host")):
-                yield from ((option, value) for value in self._values(unit_file.effective(found, key, section)))
-            for value in self._values(unit_file.effective(found, "Volume", section)):
+                yield from ((option, value) for value in self._values(unit_file.effective(directives, key, section)))
+            for value in self._values(unit_file.effective(directives, "Volume", section)):
                 source, colon, rest = plain(value).partition(":")
                 yield "--volume", given(self._source(source) + colon + rest)
 
@@ -75,8 +75,8 @@ class Quadlet:
             raise ConfigError(f"{self._path} has no Image=.")
         if not image.endswith((".image", ".build")):
             return image
-        found, section = self._load(image), image.rpartition(".")[2].title()
-        return self._last(found, "ImageTag", section) or self._last(found, "Image", section)
+        directives, section = self._load(image), image.rpartition(".")[2].title()
+        return self._last(directives, "ImageTag", section) or self._last(directives, "Image", section)
 
     def _source(self, source: str) -> str:
         """Return the host path or the name of the volume that is mounted."""
@@ -84,9 +84,9 @@ class Quadlet:
             return plain(self._absolute(given(source)))
         if source.startswith("/") or not source.endswith(".volume"):
             return source
-        found = self._load(source)
+        directives = self._load(source)
         name, device, options, driver = (
-            self._last(found, key, "Volume") for key in ("VolumeName", "Device", "Options", "Driver")
+            self._last(directives, key, "Volume") for key in ("VolumeName", "Device", "Options", "Driver")
         )
         if device and {"bind", "rbind"} & set(options.split(",")):
             return device
@@ -102,7 +102,9 @@ class Quadlet:
         known = self._files.texts
         path = next((path for path in known if path.endswith(f"/{name}")), plain(self._absolute(given(name))))
         drop_ins = sorted((p for p in known if posixpath.dirname(p).endswith(f"/{name}.d")), key=posixpath.basename)
-        return [one for p in (path, *drop_ins) for one in unit_file.directives(self._files.load(p, ()) or "", p)]
+        return [
+            directive for p in (path, *drop_ins) for directive in unit_file.directives(self._files.load(p, ()) or "", p)
+        ]
 
     def _absolute(self, path: Traced) -> Traced:
         return path if plain(path).startswith("/") else (*given(f"{posixpath.dirname(self._path)}/"), *path)
@@ -110,12 +112,12 @@ class Quadlet:
     def _all(self, key: str) -> tuple[Directive, ...]:
         return unit_file.effective(self._directives, key, "Container")
 
-    def _last(self, found: Sequence[Directive], key: str, section: str = "Container") -> str:
-        return "".join(map(plain, self._values(unit_file.effective(found, key, section)[-1:])))
+    def _last(self, directives: Sequence[Directive], key: str, section: str = "Container") -> str:
+        return "".join(map(plain, self._values(unit_file.effective(directives, key, section)[-1:])))
 
-    def _values(self, found: Sequence[Directive]) -> list[Traced]:
-        texts = (self._text_of(one.path, one) for one in found)
+    def _values(self, directives: Sequence[Directive]) -> list[Traced]:
+        texts = (self._text_of(directive.path, directive) for directive in directives)
         return [text[1:-1] if re.fullmatch(r'".*"', plain(text)) else text for text in texts]
 
-    def _words(self, found: Sequence[Directive]) -> list[Traced]:
-        return [self._text_of(one.path, word) for one in found for word in unit_file.words(one)]
+    def _words(self, directives: Sequence[Directive]) -> list[Traced]:
+        return [self._text_of(directive.path, word) for directive in directives for word in unit_file.words(directive)]

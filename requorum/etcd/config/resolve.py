@@ -69,19 +69,19 @@ def resolve(
 ) -> Resolution:
     """Return how a unit with these files starts etcd. Raises ConfigError."""
     service = Service(paths, specifiers, files, accounts)
-    found = follow(service.commands(), files, version, unit, "ExecStart")
-    return Resolution(files, found.command, found.flags, found.variables, found.config_file, found.settings, service)
+    start = follow(service.commands(), files, version, unit, "ExecStart")
+    return Resolution(files, start.command, start.flags, start.variables, start.config_file, start.settings, service)
 
 
 def follow(commands: Iterable[Command], files: Files, version: str, owner: str, key: str) -> Start:
     """Return the one start of etcd that the commands lead to. They are the `key` of `owner`. Raises ConfigError."""
-    found = [one for command in commands for one in etcd_commands(command, files)]
-    if not found:
+    starts = [start for command in commands for start in etcd_commands(command, files)]
+    if not starts:
         raise NotEtcdError(f"Requorum cannot follow the {key} of {owner} to an etcd member.")
-    if len(found) > 1:
-        places = " and ".join(files.where(one.words[0]) for one in found)
+    if len(starts) > 1:
+        places = " and ".join(files.where(start.words[0]) for start in starts)
         raise UnfollowedError(f"{owner} can start etcd in several ways, and Requorum cannot determine which: {places}.")
-    return read_start(found[0], files, version)
+    return read_start(starts[0], files, version)
 
 
 def read_start(command: Command, files: Files, version: str = "") -> Start:
@@ -119,8 +119,8 @@ def etcd_commands(command: Command, files: Files, depth: int = _MAX_DEPTH) -> It
         return
     inner = commands_run_by(command, files)
     if inner is not None:
-        for one in inner:
-            yield from etcd_commands(one, files, depth - 1)
+        for inner_command in inner:
+            yield from etcd_commands(inner_command, files, depth - 1)
     elif _is_etcd(command) and not any(plain(word) in _NOT_A_MEMBER for word in command.words[1:2]):
         yield command
 

@@ -48,12 +48,12 @@ def commands_of(script: Traced, arguments: Sequence[Traced], caller: Command, fi
     """Return the programs that a script may run, in order. Raises ConfigError."""
     shell = _Shell(files, list(arguments), dict(caller.environment), set(caller.environment), caller.directory)
     shell.run(script)
-    return [replace(one, container=caller.container) for one in shell.commands]
+    return [replace(command, container=caller.container) for command in shell.commands]
 
 
 def _statements(script: Traced, files: Files) -> Iterator[tuple[str, list[Traced]]]:
     """Yield the words of each simple command, after the operator in front of it."""
-    script = tuple(one for one in script if one.char)
+    script = tuple(char for char in script if char.char)
     text, at, operator, words, is_target = plain(script), 0, "", list[Traced](), False
     while at < len(text):
         if not is_target and (pipe := _PROCESS_SUBSTITUTION.match(text, at)):
@@ -228,30 +228,30 @@ class _Shell:
         name = plain(word).partition("=")[0]
         key, raw = name.removesuffix("+"), traced.after(word, len(name) + 1)
         old = self.variables[key].text if name != key and key in self.variables else ()
-        value = tuple(one for part in self._expand(raw, split=False) for one in part)
+        value = tuple(char for part in self._expand(raw, split=False) for char in part)
         return key, (*old, *value) if plain(raw) else old or raw
 
     def _expand(self, word: Traced, *, split: bool) -> list[Traced]:
         """Return the fields of a word, after expansions and without quotes."""
-        word = tuple(one for one in word if one.char)
+        word = tuple(char for char in word if char.char)
         text, at, quote = plain(word), 0, ""
         fields: list[list[Char]] = [[]]
         while at < len(text):
-            char, found = text[at], EXPANSION.match(text, at) if quote != "'" else None
-            if found:
-                for one in self._expansion(word[at : found.end()]):
-                    if one is None or (split and not quote and one.char.isspace()):
+            char, match = text[at], EXPANSION.match(text, at) if quote != "'" else None
+            if match:
+                for expanded in self._expansion(word[at : match.end()]):
+                    if expanded is None or (split and not quote and expanded.char.isspace()):
                         fields.append([])
-                    elif one.char or quote or fields[-1] or not split:
-                        fields[-1].append(one)
-                at = found.end() - 1
+                    elif expanded.char or quote or fields[-1] or not split:
+                        fields[-1].append(expanded)
+                at = match.end() - 1
             elif char in "\"'" and quote in ("", char):
                 quote = "" if quote else char
                 if quote and text[at + 1 : at + 2] == char:
                     fields[-1] += traced.after(word[at : at + 1], 1)
             elif char == "\\" and quote != "'" and (not quote or text[at + 1 : at + 2] in tuple('$`"\\\n')):
                 at += 1
-                fields[-1] += [one for one in word[at : at + 1] if one.char != "\n"]
+                fields[-1] += [escaped for escaped in word[at : at + 1] if escaped.char != "\n"]
             else:
                 fields[-1].append(word[at])
             at += 1
@@ -261,22 +261,22 @@ class _Shell:
         """Return what a `$...` stands for. None separates the arguments of `"$@"`."""
         text = plain(reference)
         if text in ("$@", "${@}", "$*", "${*}"):
-            return [one for word in self.arguments for one in (None, *substitute(reference, word))][1:]
+            return [char for word in self.arguments for char in (None, *substitute(reference, word))][1:]
         return list(substitute(reference, self._value(reference)))
 
     def _value(self, reference: Traced) -> Traced:
         text, hostname = plain(reference), self.files.hostname or UNKNOWN
-        if found := _HOSTNAME.fullmatch(text):
-            return given(hostname.partition(".")[0] if found[1] else hostname)
-        found = _PARAMETER.fullmatch(text)
-        if found is None or found[1] == "0":
+        if match := _HOSTNAME.fullmatch(text):
+            return given(hostname.partition(".")[0] if match[1] else hostname)
+        match = _PARAMETER.fullmatch(text)
+        if match is None or match[1] == "0":
             return given(UNKNOWN)
-        name, operator = found[1], found[2] or ""
+        name, operator = match[1], match[2] or ""
         value = self._lookup(name)
         is_set = value is not None and (bool(plain(value)) or not operator.startswith(":"))
         if operator.endswith(("-", "=", "+")) and is_set == operator.endswith("+"):
-            other = reference[found.start(3) : found.end(3)]
-            value = tuple(one for part in self._expand(other, split=False) for one in part)
+            other = reference[match.start(3) : match.end(3)]
+            value = tuple(char for part in self._expand(other, split=False) for char in part)
             if operator.endswith("="):
                 self.variables[name] = Value(value)
                 self.exported |= {name} if self.exports_all else set()

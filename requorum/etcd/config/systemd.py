@@ -50,7 +50,7 @@ def specifiers_of(unit: str, of_host: Mapping[str, str]) -> dict[str, str]:
 
 
 def _unescape(name: str) -> str:
-    return re.sub(r"\\x([0-9a-f]{2})", lambda found: chr(int(found[1], 16)), name.replace("-", "/"))
+    return re.sub(r"\\x([0-9a-f]{2})", lambda match: chr(int(match[1], 16)), name.replace("-", "/"))
 
 
 class Service:
@@ -75,15 +75,15 @@ class Service:
 
     def files_with(self, *names: str) -> set[str]:
         """Return the files that have a directive of one of these names, even if it is only a reset."""
-        return {one.path for one in self._directives if one.name in names}
+        return {directive.path for directive in self._directives if directive.name in names}
 
     def value(self, name: str) -> str:
         """Return the value of a directive of which the last one counts; empty if there is none."""
-        return "".join(plain(self._text(one.path, one)) for one in self.directives(name)[-1:])
+        return "".join(plain(self._text(directive.path, directive)) for directive in self.directives(name)[-1:])
 
     def commands(self) -> list[Command]:
         """Return the commands of ExecStart=. Raises ConfigError."""
-        environment, found = self._environment(), []
+        environment, commands = self._environment(), []
         directory = self.value("WorkingDirectory").removeprefix("-") or "/"
         directory = self._account().home if directory == "~" else directory
         if self._quadlet and not self.directives("ExecStart"):  # a drop-in may replace the generated command
@@ -96,9 +96,9 @@ class Service:
             for line in lines:
                 words = [self._text(directive.path, word) for word in line.arguments]
                 if ":" not in line.prefix:
-                    words = [one for word in words for one in _expand_variables(word, environment)]
-                found.append(Command((self._text(directive.path, line.executable), *words), environment, directory))
-        return found
+                    words = [argument for word in words for argument in _expand_variables(word, environment)]
+                commands.append(Command((self._text(directive.path, line.executable), *words), environment, directory))
+        return commands
 
     def _generated_command(self, quadlet: Quadlet, environment: Mapping[str, Value], directory: str) -> Command:
         try:
@@ -106,31 +106,34 @@ class Service:
         except UnitFileError as error:
             raise ConfigError(str(error)) from None
         self._files.slots.append(self._line_before(quadlet.anchor()))
-        expanded = tuple(one for word in words for one in _expand_variables(word, environment))
+        expanded = tuple(argument for word in words for argument in _expand_variables(word, environment))
         return Command(expanded, environment, directory)
 
     def credentials(self) -> dict[str, str]:
         """Return the file that systemd copies for each LoadCredential=, by the path at which the service sees it."""
-        loaded = (plain(self._text(one.path, one)).partition(":") for one in self.directives("LoadCredential"))
+        loaded = (
+            plain(self._text(directive.path, directive)).partition(":")
+            for directive in self.directives("LoadCredential")
+        )
         return {f"{self._specifiers['d']}/{name}": path for name, _, path in loaded if path.startswith("/")}
 
     def _words(self, name: str) -> list[str]:
-        texts = (plain(self._text(one.path, one)) for one in self.directives(name))
+        texts = (plain(self._text(directive.path, directive)) for directive in self.directives(name))
         return [word.value for text in texts for word in unit_file.split_variable(text)]
 
     def _account(self) -> Account:
         user = self.value("User")
         unknown = Account(user if user and not user.isdigit() else UNKNOWN, UNKNOWN, UNKNOWN)
-        return next((one for one in self._accounts if user in (one.name, one.uid)), unknown)
+        return next((account for account in self._accounts if user in (account.name, account.uid)), unknown)
 
     def _set_by_systemd(self) -> dict[str, str]:
         """Return the variables that a service gets without Environment=. A value that cannot be known is `UNKNOWN`."""
-        found = dict.fromkeys(_UNPREDICTABLE, UNKNOWN)
+        variables = dict.fromkeys(_UNPREDICTABLE, UNKNOWN)
         if any(map(self.value, ("User", "DynamicUser", "PAMName", "SetLoginEnvironment"))):
             name, _, home = self._account()
             # Whether systemd passes on a placeholder for a home directory depends on its version.
             is_certain = home not in ("", "/", "/nonexistent") and not self.value("SetLoginEnvironment")
-            found |= {
+            variables |= {
                 "USER": name,
                 "LOGNAME": name,
                 "HOME": home.rstrip("/") if is_certain else UNKNOWN,
@@ -139,31 +142,39 @@ class Service:
         for kind, letter in _DIRECTORIES.items():
             names = (word.partition(":")[0] for word in self._words(f"{kind}Directory"))  # a link's name may follow
             if paths := dict.fromkeys(posixpath.normpath(f"{_FIXED_SPECIFIERS[letter]}/{name}") for name in names):
-                found[f"{kind.upper()}_DIRECTORY"] = ":".join(paths)
+                variables[f"{kind.upper()}_DIRECTORY"] = ":".join(paths)
         if any(map(self.directives, _CREDENTIALS)):
-            found["CREDENTIALS_DIRECTORY"] = self._specifiers["d"]
-        return found | dict.fromkeys(self._words("PassEnvironment"), UNKNOWN)
+            variables["CREDENTIALS_DIRECTORY"] = self._specifiers["d"]
+        return variables | dict.fromkeys(self._words("PassEnvironment"), UNKNOWN)
 
     def _text(self, path: str, word: Word) -> Traced:
         return traced.expand(
-            of_word(path, word), r"%([%A-Za-z0-9])", lambda found: given(self._specifiers.get(found[1], UNKNOWN))
+            of_word(path, word), r"%([%A-Za-z0-9])", lambda match: given(self._specifiers.get(match[1], UNKNOWN))
         )
 
     def _environment(self) -> dict[str, Value]:
         """Return the variables. Every EnvironmentFile= overrides every Environment=, whatever their order."""
-        found = {key: Value(given(value)) for key, value in self._set_by_systemd().items()}
+        variables = {key: Value(given(value)) for key, value in self._set_by_systemd().items()}
         for directive in self.directives("Environment"):
             slot = self._line_before(directive)
             for word in unit_file.environment(directive):
                 key = word.value.partition("=")[0]
-                found[key] = Value(traced.after(self._text(directive.path, word), len(key) + 1), slot)
+                variables[key] = Value(traced.after(self._text(directive.path, word), len(key) + 1), slot)
         for directive in self.directives("EnvironmentFile"):
             optional = directive.value.startswith("-")
             reference = traced.after(self._text(directive.path, directive), optional)
             for path in self._matches(plain(reference)):
-                found |= self._files.load_environment(path, reference, Dialect.SYSTEMD, optional=optional)
-        unset = {word for one in self.directives("UnsetEnvironment") for word in one.value.replace('"', "").split()}
-        return {key: one for key, one in found.items() if unset.isdisjoint((key, f"{key}={plain(one.text)}"))}
+                variables |= self._files.load_environment(path, reference, Dialect.SYSTEMD, optional=optional)
+        unset = {
+            word
+            for directive in self.directives("UnsetEnvironment")
+            for word in directive.value.replace('"', "").split()
+        }
+        return {
+            key: variable
+            for key, variable in variables.items()
+            if unset.isdisjoint((key, f"{key}={plain(variable.text)}"))
+        }
 
     def _matches(self, pattern: str) -> list[str]:
         pattern = posixpath.normpath(pattern)
@@ -185,6 +196,6 @@ def _expand_variables(word: Traced, environment: Mapping[str, Value]) -> list[Tr
 
     text = plain(word)
     if not text.startswith("$") or text[1:2] in ("{", "$"):
-        return [traced.expand(word, r"\$\$|\$\{([^}:]*)\}", lambda found: value_of(found[1]))]
-    value = tuple(one for one in traced.substitute(word, value_of(text[1:])) if one.char)
-    return [tuple(value[end - 1] for _, end in one.spans) for one in unit_file.split_variable(plain(value))]
+        return [traced.expand(word, r"\$\$|\$\{([^}:]*)\}", lambda match: value_of(match[1]))]
+    value = tuple(char for char in traced.substitute(word, value_of(text[1:])) if char.char)
+    return [tuple(value[end - 1] for _, end in argument.spans) for argument in unit_file.split_variable(plain(value))]

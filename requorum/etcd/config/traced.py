@@ -41,7 +41,7 @@ class Splice(NamedTuple):
 
 
 def plain(traced: Iterable[Char]) -> str:
-    return "".join(one.char for one in traced)
+    return "".join(char.char for char in traced)
 
 
 def read(path: str, text: str) -> Traced:
@@ -66,16 +66,16 @@ def substitute(reference: Sequence[Char], value: Traced) -> Traced:
     """Return a value as it appears in the place of a reference such as `${NAME}`."""
     first, last = reference[0].trail, reference[-1].trail
     outer = (*first[:-1], first[-1]._replace(end=last[-1].end)) if first and first[:-1] == last[:-1] else first
-    return tuple(Char(one.char, (*outer, *one.trail)) for one in value or (Char("", ()),))
+    return tuple(Char(char.char, (*outer, *char.trail)) for char in value or (Char("", ()),))
 
 
 def expand(traced: Traced, pattern: str, value_of: Callable[[re.Match[str]], Traced]) -> Traced:
     """Return a text with each reference that matches a pattern replaced by its value."""
-    chars, found, at = tuple(one for one in traced if one.char), list[Char](), 0
+    chars, expanded, at = tuple(char for char in traced if char.char), list[Char](), 0
     for match in re.finditer(pattern, plain(chars)):
-        found += [*chars[at : match.start()], *substitute(chars[match.start() : match.end()], value_of(match))]
+        expanded += [*chars[at : match.start()], *substitute(chars[match.start() : match.end()], value_of(match))]
         at = match.end()
-    return (*found, *chars[at:]) if at else traced
+    return (*expanded, *chars[at:]) if at else traced
 
 
 def after(traced: Traced, length: int) -> Traced:
@@ -105,8 +105,8 @@ def before(traced: Traced) -> Span | None:
 def replacements(traced: Traced, value: str) -> Iterator[list[Splice]]:
     """Yield the ways to replace a value: in the innermost place that contains all of it, then in the references to it."""
     for depth in _depths(traced):
-        first, *rest = dict.fromkeys(one.trail[depth] for one in traced)
-        if all(len(one.trail) == depth + 1 and one.char for one in traced) and len(rest) == len(traced) - 1:
+        first, *rest = dict.fromkeys(char.trail[depth] for char in traced)
+        if all(len(char.trail) == depth + 1 and char.char for char in traced) and len(rest) == len(traced) - 1:
             yield [_difference(plain(traced), [first, *rest], value)]
         yield [Splice(first, value), *(Splice(span, "") for span in rest)]
 
@@ -121,20 +121,20 @@ def _difference(old: str, spans: list[Span], new: str) -> Splice:
 
 
 def _depths(traced: Traced) -> list[int]:
-    shortest = min((len(one.trail) for one in traced), default=0)
-    return [d for d in reversed(range(shortest)) if all(one.trail[:d] == traced[0].trail[:d] for one in traced)]
+    shortest = min((len(char.trail) for char in traced), default=0)
+    return [d for d in reversed(range(shortest)) if all(char.trail[:d] == traced[0].trail[:d] for char in traced)]
 
 
 def pieces(whole: Span, splices: Iterable[Splice]) -> list[Span | str]:
     """Return a range of a file after the splices within it, as the ranges that are kept and the new texts."""
-    found: list[Span | str] = []
+    parts: list[Span | str] = []
     at = whole.start
     for span, text in sorted(splices, key=lambda splice: splice.span):
         if span.path == whole.path and whole.start <= span.start and span.end <= whole.end:
-            found += [Span(whole.path, at, span.start)] if span.start > at else []
-            found += [text] if text else []
+            parts += [Span(whole.path, at, span.start)] if span.start > at else []
+            parts += [text] if text else []
             at = max(at, span.end)
-    return [*found, whole._replace(start=at)] if at < whole.end else found
+    return [*parts, whole._replace(start=at)] if at < whole.end else parts
 
 
 def join(parts: Iterable[Span | str], texts: Mapping[str, str]) -> str:

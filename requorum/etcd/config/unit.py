@@ -127,10 +127,10 @@ class UnitSource(ConfigSource):
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the effective settings. Raises ConfigError, or its kinds MissingFileError and NotEtcdError."""
         unforced = {path: without_force(text) if path == PATH else text for path, text in texts.items()}
-        found = self.resolve(unforced)
-        settings, files = _settings(found), found.files
-        used = tuple(dict.fromkeys((_main_file(found, settings), *files.used)))
-        flags = sum(one.spelling.startswith("-") for one in settings.values())
+        resolution = self.resolve(unforced)
+        settings, files = _settings(resolution), resolution.files
+        used = tuple(dict.fromkeys((_main_file(resolution, settings), *files.used)))
+        flags = sum(setting.spelling.startswith("-") for setting in settings.values())
         generated = self.unit_files[:1] if self.quadlet else ()
         source = replace(
             self,
@@ -138,29 +138,29 @@ class UnitSource(ConfigSource):
             generated={**self.generated, **{path: texts[path] for path in generated if path in texts}},
             used=used,
             absent=tuple(dict.fromkeys((*files.absent, *generated))),
-            style="yaml" if found.config_file else "flag" if flags * 2 > len(settings) else "variable",
+            style="yaml" if resolution.config_file else "flag" if flags * 2 > len(settings) else "variable",
         )
-        directory = found.command.directory
+        directory = resolution.command.directory
         config = EtcdConfig(
             source,
             {path: unforced[path] for path in used},
             settings,
             {
                 key: printable(plain(value.text))
-                for key, value in found.command.environment.items()
+                for key, value in resolution.command.environment.items()
                 if value.text != traced.given(UNKNOWN)
             },
             forced=PATH in used and texts[PATH] != unforced[PATH],
             working_directory="" if UNKNOWN in directory else posixpath.normpath(directory),
-            launch=self._launch(found),
+            launch=self._launch(resolution),
         )
         require_valid_urls(config)
         config = replace(config, defaults=defaults_of(config))
-        if container := found.command.container:
+        if container := resolution.command.container:
             for name in ("data-dir", "wal-dir", *(name for name in settings if name.endswith("-file"))):
                 container.require_on_host(config.file_for_etcd(name))
         if UNKNOWN in "".join((config.data_dir, config.wal_dir, *config.referenced_files)):
-            raise files.computed(found.command.words[0], "the host path of a volume")
+            raise files.computed(resolution.command.words[0], "the host path of a volume")
         return config
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
@@ -178,18 +178,18 @@ class UnitSource(ConfigSource):
             return yaml_file.key_of(setting)
         return f"--{setting}" if self.style == "flag" else variable_of(setting)
 
-    def _launch(self, found: Resolution) -> Launch:
-        program, container = plain(found.command.words[0]), found.command.container
+    def _launch(self, resolution: Resolution) -> Launch:
+        program, container = plain(resolution.command.words[0]), resolution.command.container
         launch = Launch(
-            found.command.resolve(program) if "/" in program and not container else program,
-            frozenset(found.flags),
-            found.service.value("Type") or "simple",
-            config_file=found.config_file,
-            credentials=tuple((source, path) for path, source in found.service.credentials().items()),
-            conflicts=found.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
+            resolution.command.resolve(program) if "/" in program and not container else program,
+            frozenset(resolution.flags),
+            resolution.service.value("Type") or "simple",
+            config_file=resolution.config_file,
+            credentials=tuple((source, path) for path, source in resolution.service.credentials().items()),
+            conflicts=resolution.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
         )
         if UNKNOWN in launch.executable:
-            raise found.files.computed(found.command.words[0], "the path of etcd")
+            raise resolution.files.computed(resolution.command.words[0], "the path of etcd")
         if container is None:
             return launch
         return replace(
@@ -203,26 +203,28 @@ class UnitSource(ConfigSource):
         )
 
 
-def _settings(found: Resolution) -> dict[str, Setting]:
+def _settings(resolution: Resolution) -> dict[str, Setting]:
     """Return the settings with their origins. A flag that a variable feeds is located at that variable."""
     settings = {}
-    for name, value in found.settings.items():
+    for name, value in resolution.settings.items():
         text, place = plain(value.text), traced.origin(value.text) or traced.origin(value.word)
         if UNKNOWN in text and (name in _NEEDED or name.endswith("-file")):
-            raise found.files.computed(value.text, value.spelling)
+            raise resolution.files.computed(value.text, value.spelling)
         if UNKNOWN in text or place is None:
             continue
-        feeding = (key for key, one in found.command.environment.items() if traced.origin(one.text) == place)
+        feeding = (
+            key for key, variable in resolution.command.environment.items() if traced.origin(variable.text) == place
+        )
         spelling = next(feeding, value.spelling) if value.word else value.spelling
-        line = traced.line_of(place, found.files.texts)
+        line = traced.line_of(place, resolution.files.texts)
         settings[name] = Setting(printable(text), place.path, line, spelling)
     return settings
 
 
-def _main_file(found: Resolution, settings: Mapping[str, Setting]) -> str:
-    if found.config_file:
-        return found.config_file
-    if PATH in found.files.used:  # markers of earlier releases have the checksum of this file alone
+def _main_file(resolution: Resolution, settings: Mapping[str, Setting]) -> str:
+    if resolution.config_file:
+        return resolution.config_file
+    if PATH in resolution.files.used:  # markers of earlier releases have the checksum of this file alone
         return PATH
     counts = Counter(setting.path for setting in settings.values())
-    return max(found.files.used, key=lambda path: counts[path])
+    return max(resolution.files.used, key=lambda path: counts[path])

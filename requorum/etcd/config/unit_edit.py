@@ -30,7 +30,9 @@ def splices_for(
     require_plain(spelling, value)
     forms = dict.fromkeys((value, value.replace("%", "%%"), value or "''"))  # an empty word needs quotes
     attempts = [attempt for form in forms for attempt in _attempts(old, setting, form, rewrites)]
-    for attempt in sorted(attempts, key=lambda one: any(s.span.path.startswith(_PACKAGE_DIRECTORIES) for s in one)):
+    for attempt in sorted(
+        attempts, key=lambda splices: any(s.span.path.startswith(_PACKAGE_DIRECTORIES) for s in splices)
+    ):
         try:
             new = resolve(traced.spliced(old.files.texts, attempt))
         except ConfigError:
@@ -64,7 +66,7 @@ def _slots(old: Start, setting: str) -> list[Slot]:
 
     def similarity(name: str) -> int:
         pairs = enumerate(zip(name.split("-"), setting.split("-"), strict=False))
-        return next((at for at, (one, other) in pairs if one != other), min(name.count("-"), setting.count("-")) + 1)
+        return next((at for at, (word, other) in pairs if word != other), min(name.count("-"), setting.count("-")) + 1)
 
     written.sort(key=lambda pair: (-similarity(pair[0]), -per_file[pair[1].span.path]))
     end = traced.before(traced.after(old.command.words[0], len(plain(old.command.words[0]))))

@@ -128,7 +128,7 @@ def _overlay(source: UnitSource, old: Resolution, wanted: Mapping[str, str], spl
             splices += next(traced.replacements(old.files.used[path], f"{interpreter} {copy}".lstrip()), [])
     drop_in: Parts = []
     for name in _REPEATED:
-        whole = [Span(one.path, one.start, one.end) for one in old.service.directives(name)]
+        whole = [Span(directive.path, directive.start, directive.end) for directive in old.service.directives(name)]
         edited = [traced.pieces(span, splices) for span in whole]
         if edited != [[span] for span in whole]:
             drop_in += [f"{name}=\n", *(part for parts in edited for part in (f"{name}=", *parts, "\n"))]

@@ -30,14 +30,14 @@ def key_of(setting: str) -> str:
 
 def read_settings(path: str, text: str) -> dict[str, Value]:
     """Return the settings by name. Raises ConfigError."""
-    found: dict[str, Value] = {}
+    settings: dict[str, Value] = {}
     root = _root(path, text)
     for key, node in _items(root):
         if key in _SECTIONS:
-            found |= {_SECTIONS[key] + k: _value(path, f"{key}.{k}", v) for k, v in _items(node)}
+            settings |= {_SECTIONS[key] + k: _value(path, f"{key}.{k}", v) for k, v in _items(node)}
         elif key_of(key) == key:  # etcd ignores a certificate outside its section
-            found[key] = _value(path, key, node)
-    return found
+            settings[key] = _value(path, key, node)
+    return settings
 
 
 def changes(path: str, text: str, setting: str, value: str) -> Iterator[list[Splice]]:

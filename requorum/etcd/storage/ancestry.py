@@ -31,7 +31,7 @@ def is_produced_by(image: Image, stretch: Stretch) -> bool | None:
     if trace.has_match or stretch.needs_no_base:
         return True
     requests = _requests(stretch.between(0, applied))
-    has_puts = any(isinstance(one, Put) for request in requests for one in possible_writes(request))
+    has_puts = any(isinstance(write, Put) for request in requests for write in possible_writes(request))
     return (stretch.first == 1 and applied > 0 and not has_puts) or None
 
 
@@ -55,7 +55,7 @@ def has_bumped_request(entries: Iterable[Entry], expected: int) -> bool:
     for request in _requests(entries):
         named = [request.revision] if isinstance(request, Compact) else []
         if isinstance(request, Txn):  # tests for an equal create_revision or mod_revision
-            named = [one.number for one in request.compares if one.target in (1, 2) and not one.result]
+            named = [compare.number for compare in request.compares if compare.target in (1, 2) and not compare.result]
         if is_bumped(max(named, default=0), expected):
             return True
     return False

@@ -68,11 +68,11 @@ class AuthStore:
         if self.is_root(user):
             return True
         roles = self.users[user].roles if user in self.users else ()
-        granted = [one for role in roles for one in self.roles.get(role, ()) if one.kind in (kind, READ_WRITE)]
+        granted = [grant for role in roles for grant in self.roles.get(role, ()) if grant.kind in (kind, READ_WRITE)]
         covered, last = key, _exclusive_end(key, end)
-        for one in sorted(granted, key=lambda one: one.key):  # adjacent permissions add up
-            until = _exclusive_end(one.key, one.end)
-            if one.key > covered or (until is not None and until <= covered):
+        for grant in sorted(granted, key=lambda grant: grant.key):  # adjacent permissions add up
+            until = _exclusive_end(grant.key, grant.end)
+            if grant.key > covered or (until is not None and until <= covered):
                 continue
             if until is None or (last is not None and until >= last):
                 return True

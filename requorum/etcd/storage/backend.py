@@ -87,18 +87,18 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
     buckets = yield from find_remote_buckets(reader)
-    found = yield from reader.items(
+    contents = yield from reader.items(
         {name: buckets[name] for name in (*SMALL, b"key") if name in buckets}, last_of=b"key"
     )
-    items = {name: {key: value for _, key, value in found.get(name, [])} for name in SMALL}
+    items = {name: {key: value for _, key, value in contents.get(name, [])} for name in SMALL}
     meta = items[b"meta"]
     # An interrupted compaction counts too (mvcc/kvstore.go, restore).
     compacted = max((revision_of(meta[name])[0] for name in _COMPACTION_MARKS if name in meta), default=0)
-    newest = [key for _, key, _ in found.get(b"key", [])]
+    newest = [key for _, key, _ in contents.get(b"key", [])]
     auth = None
     if items[b"auth"].get(b"authEnabled") == b"\x01":
-        found = yield from reader.items({name: buckets[name] for name in _AUTH if name in buckets})
-        users, roles = ([value for _, _, value in found.get(name, [])] for name in _AUTH)
+        contents = yield from reader.items({name: buckets[name] for name in _AUTH if name in buckets})
+        users, roles = ([value for _, _, value in contents.get(name, [])] for name in _AUTH)
         auth = read_auth_store(_number(items[b"auth"], b"authRevision") or 0, users, roles)
     return Db(
         page_size=reader.meta.page_size,
@@ -158,10 +158,10 @@ def locate_compaction_marks() -> Generator[list[Range], list[bytes], tuple[int, 
     [head] = yield [(0, HEAD)]
     reader, offsets = Reader(head), []
     for name in _COMPACTION_MARKS:
-        if (found := (yield from reader.locate(b"meta", name))) is None:
+        if (mark := (yield from reader.locate(b"meta", name))) is None:
             return ()
-        revision_of(found[1])  # raises unless the value has the layout of a revision
-        offsets.append(found[0])
+        revision_of(mark[1])  # raises unless the value has the layout of a revision
+        offsets.append(mark[0])
     return tuple(offsets)
 
 
@@ -200,7 +200,9 @@ def find_buckets(image: Image, meta: Meta) -> dict[bytes, Bucket]:
 def read_buckets(image: Image) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
     """Return the keys and values of each bucket. They are read on demand, which raises DataError for damage."""
     meta = newest_meta(image[:HEAD])
-    return {name: map(itemgetter(1, 2), scan(image, meta, one)) for name, one in find_buckets(image, meta).items()}
+    return {
+        name: map(itemgetter(1, 2), scan(image, meta, bucket)) for name, bucket in find_buckets(image, meta).items()
+    }
 
 
 def revision_of(key: bytes) -> tuple[int, bool]:

@@ -39,23 +39,23 @@ class PageCheck:
     def leaves(self, bucket: Bucket) -> Iterator[tuple[Page, list[Item]]]:
         """Yield each leaf with its items. The caller checks their order."""
         expected = [b""]  # a stack of the first keys of the pages to come; empty for the root
-        for one in walk(self._image, self._meta, bucket):
-            if one.id:
-                _claim(self.used, one.id, one.overflow + 1)
+        for page in walk(self._image, self._meta, bucket):
+            if page.id:
+                _claim(self.used, page.id, page.overflow + 1)
             first = expected.pop()
-            if one.is_leaf:
-                items = one.items()
-                found = items[0][1][:MAX_SEPARATOR] if items else b""
+            if page.is_leaf:
+                items = page.items()
+                first_key = items[0][1][:MAX_SEPARATOR] if items else b""
             else:
-                keys = one.separators()
+                keys = page.separators()
                 if not (keys and all(keys)):
-                    raise DataError(f"the branch in page {one.id} lacks a key")
-                found = keys[0]
+                    raise DataError(f"the branch in page {page.id} lacks a key")
+                first_key = keys[0]
                 expected += reversed(keys)
-            if first and found != first:
-                raise DataError(f"page {one.id} does not begin with the key that its parent names")
-            if one.is_leaf:
-                yield one, items
+            if first and first_key != first:
+                raise DataError(f"page {page.id} does not begin with the key that its parent names")
+            if page.is_leaf:
+                yield page, items
 
     def items(self, bucket: Bucket) -> Iterator[Item]:
         """Yield the items of a bucket, and check their order. In etcd's files, only the root contains buckets."""

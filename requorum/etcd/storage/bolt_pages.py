@@ -60,10 +60,10 @@ def newest_meta(head: bytes) -> Meta:
     `head` is the first `HEAD` bytes of the file, all of a smaller file, or the first `Meta.both` bytes. Raises
     DataError if neither meta page is valid.
     """
-    found = [meta for at in (0, *PAGE_SIZES) if (meta := _meta(head, at))]
-    if not found:
+    valid_metas = [meta for at in (0, *PAGE_SIZES) if (meta := _meta(head, at))]
+    if not valid_metas:
         raise DataError(f"expected a bbolt meta page, found none with its checksum in the first {len(head)} bytes")
-    return max(found, key=lambda meta: meta.txid)
+    return max(valid_metas, key=lambda meta: meta.txid)
 
 
 def has_both_metas(head: bytes) -> bool:
@@ -120,7 +120,7 @@ class Page:
     def items(self) -> list[Item]:
         """Return the flags, key and value of each item of a leaf page."""
         data, at, room = self.data, HEADER.size, len(self.data)
-        found: list[Item] = []
+        items: list[Item] = []
         for flags, position, key_size, value_size in self._items(LEAF_ITEM):
             start = at + position
             middle = start + key_size
@@ -129,14 +129,14 @@ class Page:
                 raise DataError(f"expected an item up to byte {end} of page {self.id}, found {len(data)} bytes")
             if (room := room - end + start) < 0:
                 raise DataError(f"expected separate items in page {self.id}, found that they overlap")
-            found.append((flags, data[start:middle], data[middle:end]))
+            items.append((flags, data[start:middle], data[middle:end]))
             at += LEAF_ITEM.size
-        return found
+        return items
 
     def locate(self, key: bytes) -> tuple[int, bytes] | None:
         """Return the offset of a key's value in a leaf page, and the value; None if the page lacks the key."""
-        for number, (_, found, value) in enumerate(self.items()):
-            if found == key:
+        for number, (_, stored_key, value) in enumerate(self.items()):
+            if stored_key == key:
                 at = HEADER.size + number * LEAF_ITEM.size
                 return at + LEAF_ITEM.unpack_from(self.data, at)[1] + len(key), value
         return None
@@ -170,9 +170,11 @@ def page(data: bytes, number: int) -> Page:
     """Decode a branch or leaf page. `number` is 0 for an inline page. Raises DataError for any other page."""
     if len(data) < HEADER.size:
         raise DataError(f"expected page {number}, found the end of the file")
-    found, flags, count, overflow = HEADER.unpack_from(data)
-    if found != number or flags not in (BRANCH, LEAF):
-        raise DataError(f"expected page {number} to be a branch or a leaf, found page {found} with flags {flags:#x}")
+    stored_id, flags, count, overflow = HEADER.unpack_from(data)
+    if stored_id != number or flags not in (BRANCH, LEAF):
+        raise DataError(
+            f"expected page {number} to be a branch or a leaf, found page {stored_id} with flags {flags:#x}"
+        )
     return Page(number, flags == LEAF, count, overflow, data)
 
 

@@ -37,30 +37,30 @@ class Reader:
         self, buckets: dict[bytes, Bucket], last_of: bytes | None = None
     ) -> Generator[list[Range], list[bytes], dict[bytes, list[Item]]]:
         """Read all items of these buckets, one tree level at a time. For the bucket `last_of`, read only the last key."""
-        found: dict[bytes, list[Item]] = {name: [] for name in buckets}
-        level = [(name, one.inline) for name, one in buckets.items() if one.inline]
-        wanted = [(name, one.root) for name, one in buckets.items() if not one.inline]
+        contents: dict[bytes, list[Item]] = {name: [] for name in buckets}
+        level = [(name, bucket.inline) for name, bucket in buckets.items() if bucket.inline]
+        wanted = [(name, bucket.root) for name, bucket in buckets.items() if not bucket.inline]
         seen: Visited = {}
         while level or wanted:
             level += yield from self._pages(wanted, seen, last_of)
             wanted = []
-            for name, one in level:
-                if not one.is_leaf:
-                    wanted += [(name, child) for child in one.children()[-1 if name == last_of else 0 :]]
+            for name, node in level:
+                if not node.is_leaf:
+                    wanted += [(name, child) for child in node.children()[-1 if name == last_of else 0 :]]
                 elif name != last_of:
-                    found[name] += one.items()
-                elif one.count:
-                    found[name] = [(0, (yield from self._last_key(one)), b"")]
+                    contents[name] += node.items()
+                elif node.count:
+                    contents[name] = [(0, (yield from self._last_key(node)), b"")]
             level = []
-        return found
+        return contents
 
-    def last_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
+    def last_up_to(self, key: bytes, bucket: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
         """Read the last item of a bucket whose key is at most `key`; None if there is none."""
-        return max((yield from self.leaf_up_to(key, one)), key=lambda item: item[1], default=None)
+        return max((yield from self.leaf_up_to(key, bucket)), key=lambda item: item[1], default=None)
 
-    def leaf_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], list[Item]]:
+    def leaf_up_to(self, key: bytes, bucket: Bucket) -> Generator[list[Range], list[bytes], list[Item]]:
         """Read the items up to `key` of the leaf in which it belongs."""
-        leaf = yield from self._leaf_of(key, one)
+        leaf = yield from self._leaf_of(key, bucket)
         return [item for item in leaf.items() if item[1] <= key] if leaf else []
 
     def locate(self, name: bytes, key: bytes) -> Generator[list[Range], list[bytes], tuple[int, bytes] | None]:
@@ -81,14 +81,14 @@ class Reader:
             return None
         return bucket(name, entry[1]).root * size or root.id * size + entry[0] + BUCKET_HEADER
 
-    def _leaf_of(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Page | None]:
+    def _leaf_of(self, key: bytes, bucket: Bucket) -> Generator[list[Range], list[bytes], Page | None]:
         """Read the leaf in which a key belongs; None if the key sorts before all leaves."""
         seen: Visited = {}
-        found, number = one.inline, None if one.inline else one.root
+        node, number = bucket.inline, None if bucket.inline else bucket.root
         while number is not None:
-            [(_, found)] = yield from self._pages([(b"", number)], seen, None)
-            number = None if found.is_leaf else found.child_of(key)
-        return found if found is not None and found.is_leaf else None
+            [(_, node)] = yield from self._pages([(b"", number)], seen, None)
+            number = None if node.is_leaf else node.child_of(key)
+        return node if node is not None and node.is_leaf else None
 
     def _pages(
         self, wanted: list[tuple[bytes, int]], seen: Visited, last_of: bytes | None
@@ -100,10 +100,10 @@ class Reader:
         starts = yield from self._read([(number * size, max(READ_AHEAD, size)) for _, number in wanted])
         ranges: list[Range] = []
         for (name, number), data in zip(wanted, starts, strict=True):
-            one = page(data, number)
-            check_overflow(self.meta, one)
-            table_only = name == last_of and one.is_leaf
-            ranges.append((number * size, one.table if table_only else (one.overflow + 1) * size))
+            node = page(data, number)
+            check_overflow(self.meta, node)
+            table_only = name == last_of and node.is_leaf
+            ranges.append((number * size, node.table if table_only else (node.overflow + 1) * size))
         contents = yield from self._read(ranges)
         return [(name, page(data, number)) for (name, number), data in zip(wanted, contents, strict=True)]
 
@@ -118,17 +118,19 @@ class Reader:
 
     def _read(self, ranges: list[Range]) -> Generator[list[Range], list[bytes], list[bytes]]:
         """Read byte ranges, using cached chunks where possible. A range at the end of the file comes back shorter."""
-        missing = [one for one in ranges if self._cached(*one) is None]
+        missing = [byte_range for byte_range in ranges if self._cached(*byte_range) is None]
         fetched: dict[Range, bytes] = {}
         if missing:
-            *found, head = yield [*missing, (0, self.meta.both)]
+            *chunks, head = yield [*missing, (0, self.meta.both)]
             if newest_meta(head) != self.meta:
                 raise ConcurrentWriteError(
                     "the database was changed while it was read: etcd is writing to it; read it again"
                 )
-            fetched = dict(zip(missing, found, strict=True))
+            fetched = dict(zip(missing, chunks, strict=True))
             self._chunks += [(at, data) for (at, _), data in fetched.items()]
-        return [fetched[one] if one in fetched else self._cached(*one) or b"" for one in ranges]
+        return [
+            fetched[byte_range] if byte_range in fetched else self._cached(*byte_range) or b"" for byte_range in ranges
+        ]
 
     def _cached(self, at: int, length: int) -> bytes | None:
         for start, data in self._chunks:
@@ -137,42 +139,42 @@ class Reader:
         return None
 
 
-def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
-    for leaf in leaves(image, meta, one):
+def scan(image: Image, meta: Meta, bucket: Bucket) -> Iterator[Item]:
+    for leaf in leaves(image, meta, bucket):
         yield from leaf.items()
 
 
-def leaves(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) -> Iterator[Page]:
-    return (found for found in walk(image, meta, one, backwards=backwards) if found.is_leaf)
+def leaves(image: Image, meta: Meta, bucket: Bucket, *, backwards: bool = False) -> Iterator[Page]:
+    return (node for node in walk(image, meta, bucket, backwards=backwards) if node.is_leaf)
 
 
-def walk(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) -> Iterator[Page]:
+def walk(image: Image, meta: Meta, bucket: Bucket, *, backwards: bool = False) -> Iterator[Page]:
     """Yield the pages of a bucket in key order, each branch before its children."""
     seen: Visited = {}
-    pending = [] if one.inline else [one.root]  # a stack
-    if one.inline:
-        yield one.inline
+    pending = [] if bucket.inline else [bucket.root]  # a stack
+    if bucket.inline:
+        yield bucket.inline
     size, span = meta.page_size, 1
     while pending:
         number = pending.pop()
         check_page(meta, number, seen)
-        found = page(image[number * size : (number + span) * size], number)  # neighbours tend to have the same size
-        if found.overflow + 1 != span or number + span > meta.pages:
-            check_overflow(meta, found)
-            length = (found.overflow + 1) * size
-            found.data = found.data[:length] if found.overflow < span else image[number * size : number * size + length]
-            span = min(found.overflow + 1, 4)
-        yield found
-        if not found.is_leaf:
-            pending += found.children() if backwards else reversed(found.children())
+        node = page(image[number * size : (number + span) * size], number)  # neighbours tend to have the same size
+        if node.overflow + 1 != span or number + span > meta.pages:
+            check_overflow(meta, node)
+            length = (node.overflow + 1) * size
+            node.data = node.data[:length] if node.overflow < span else image[number * size : number * size + length]
+            span = min(node.overflow + 1, 4)
+        yield node
+        if not node.is_leaf:
+            pending += node.children() if backwards else reversed(node.children())
 
 
 def page_at(image: Image, meta: Meta, number: int) -> Page:
     """Return a page of a complete file, with its overflow pages. Raises DataError for a damaged one."""
     size = meta.page_size
-    found = page(image[number * size : (number + 1) * size], number)
-    check_overflow(meta, found)
-    return page(image[number * size : (number + 1 + found.overflow) * size], number) if found.overflow else found
+    node = page(image[number * size : (number + 1) * size], number)
+    check_overflow(meta, node)
+    return page(image[number * size : (number + 1 + node.overflow) * size], number) if node.overflow else node
 
 
 def check_page(meta: Meta, number: int, seen: Visited) -> None:
@@ -185,10 +187,12 @@ def check_page(meta: Meta, number: int, seen: Visited) -> None:
     seen[group] = mask | bit
 
 
-def check_overflow(meta: Meta, one: Page) -> None:
+def check_overflow(meta: Meta, node: Page) -> None:
     """Raise DataError if a page's overflow extends past the last page of the database, or far past its items."""
-    if one.id + one.overflow >= meta.pages:
-        raise DataError(f"expected page {one.id} to end by page {meta.pages - 1}, found {one.overflow} overflow pages")
-    length = one.overflow * meta.page_size
-    if length > _MAX_UNUSED and one.table <= len(one.data) and length > one.used + _MAX_UNUSED:
-        raise DataError(f"expected {one.used} bytes in page {one.id}, found {one.overflow} overflow pages")
+    if node.id + node.overflow >= meta.pages:
+        raise DataError(
+            f"expected page {node.id} to end by page {meta.pages - 1}, found {node.overflow} overflow pages"
+        )
+    length = node.overflow * meta.page_size
+    if length > _MAX_UNUSED and node.table <= len(node.data) and length > node.used + _MAX_UNUSED:
+        raise DataError(f"expected {node.used} bytes in page {node.id}, found {node.overflow} overflow pages")

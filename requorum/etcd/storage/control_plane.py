@@ -62,10 +62,10 @@ class UserWrites:
         if kind or len(self.keys) >= SHOWN:
             return
         try:
-            found = list(self._user_keys(read_request(data)))
+            user_keys = list(self._user_keys(read_request(data)))
         except DataError:
-            found = [f"(unreadable WAL entry {index})"]
-        self.keys = tuple(dict.fromkeys((*self.keys, *found)))[:SHOWN]
+            user_keys = [f"(unreadable WAL entry {index})"]
+        self.keys = tuple(dict.fromkeys((*self.keys, *user_keys)))[:SHOWN]
 
     def _user_keys(self, request: Request | Operation) -> Iterator[str]:
         """Yield what a request creates or changes for a user. A deletion in a new cluster leaves nothing to keep."""

@@ -177,8 +177,8 @@ class DataDir:
     @property
     def _own_removal(self) -> ConfChange | None:
         """The first uncommitted entry that removes this member itself."""
-        removals = (one for one in self._changes if one.kind == "remove" and one.node_id == self.node_id)
-        own = (one for one in removals if one.index > self.last_committed)
+        removals = (change for change in self._changes if change.kind == "remove" and change.node_id == self.node_id)
+        own = (removal for removal in removals if removal.index > self.last_committed)
         return min(own, key=lambda change: change.index, default=None)
 
     @property
@@ -217,8 +217,8 @@ class DataDir:
         Changes that etcd rejected do not count (see `membership`). A change may be missing unless `unread_entries` is 0. Names
         and client URLs may be out of date (see `Db.members`).
         """
-        found = membership(self.db, self._changes, self.last_committed, self._snapshot_membership)
-        return tuple(sorted(found.values(), key=lambda member: member.name))
+        members = membership(self.db, self._changes, self.last_committed, self._snapshot_membership)
+        return tuple(sorted(members.values(), key=lambda member: member.name))
 
     @property
     def eventual_members(self) -> tuple[DbMember, ...]:

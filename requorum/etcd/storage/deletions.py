@@ -52,28 +52,30 @@ def group_deletions(timeline: Timeline, prefix: bytes = b"") -> list[DeletionGro
     """Return the deletions that concern keys with a prefix. The prefix does not change where a group begins."""
     grouper = _Grouper()
     events: tuple[tuple[Event, ...], ...] = (timeline.terminations, timeline.deletions)
-    for event in heapq.merge(*events, key=lambda one: one.revision):
+    for event in heapq.merge(*events, key=lambda event: event.revision):
         group = grouper.place(event)
         if isinstance(event, Termination):
             continue
         if keys := [key for key in event.keys if key.startswith(prefix)]:
             group.common_prefix = common_prefix([*keys, group.common_prefix] if group.count else keys)
             group.count += len(keys)
-    return [one for one in grouper.groups if one.count or (one.container and one.container.startswith(prefix))]
+    return [
+        group for group in grouper.groups if group.count or (group.container and group.container.startswith(prefix))
+    ]
 
 
 def find_suspects(group: DeletionGroup, groups: Sequence[DeletionGroup]) -> list[DeletionGroup]:
     """Return the deletions of the same time that may belong to a group, where encryption hides who owns what."""
     if group.by_lease:
         return []
-    owners = [one for one in (*group.roots, *group.dependents) if one.links]
+    owners = [event for event in (*group.roots, *group.dependents) if event.links]
     if group.container and not _is_encrypted(group.roots[0]):
-        owners = [one for one in owners if one.keys != (group.container,)]
-    namespaces = {namespace_of(key) for one in owners for key in one.keys}
+        owners = [owner for owner in owners if owner.keys != (group.container,)]
+    namespaces = {namespace_of(key) for owner in owners for key in owner.keys}
     has_hidden_owner = any(map(_is_encrypted, owners))
     # In a foreground deletion, the dependents go first. An encrypted owner does not show when that began.
     start = group.first - CASCADE_GAP * any(map(_is_encrypted, group.roots))
-    found, end = [], group.last
+    suspects, end = [], group.last
     for other in groups:
         if other.first > end + CASCADE_GAP:
             break
@@ -85,18 +87,18 @@ def find_suspects(group: DeletionGroup, groups: Sequence[DeletionGroup]) -> list
             for root in other.roots
             if len(root.keys) == len(root.links) == 1 and root.created < group.first
         ):
-            found.append(other)
+            suspects.append(other)
             end, has_hidden_owner = max(end, other.last), True
-    return found
+    return suspects
 
 
 def _is_encrypted(event: Event) -> bool:
-    return any(not one.uid for one in event.links)
+    return any(not links.uid for links in event.links)
 
 
 def is_controlled_pod(event: Event) -> bool:
     """Return whether an event is that of a pod which its controller replaces."""
-    return event.keys[0].split(b"/")[2:3] == [b"pods"] and any(one.has_controller for one in event.links)
+    return event.keys[0].split(b"/")[2:3] == [b"pods"] and any(links.has_controller for links in event.links)
 
 
 def common_prefix(keys: Sequence[bytes]) -> bytes:
@@ -129,18 +131,18 @@ class _Grouper:
         directory = key.rpartition(b"/")[0]
         if directory in self._bursts and self._bursts[directory][0] is group:
             self._bursts[directory] = group, event.revision
-        self._owners.update((one.uid, group) for one in event.links)
-        for one in event.keys:
-            self._terminating.pop(one, None)
+        self._owners.update((links.uid, group) for links in event.links)
+        for event_key in event.keys:
+            self._terminating.pop(event_key, None)
         if isinstance(event, Termination):
             self._terminating[key] = group
         return group
 
     def _begin(self, key: bytes, event: Event) -> DeletionGroup:
         """Add a key whose deletion begins to the group that has caused it, or else to a burst or a new group."""
-        if group := min(self._causes(key, event), key=lambda one: one.first, default=None):
+        if group := min(self._causes(key, event), key=lambda cause: cause.first, default=None):
             if is_controlled_pod(event) or (event.causes and self._recreated.issuperset(event.causes)):
-                self._recreated.update(one.uid for one in event.links)
+                self._recreated.update(links.uid for links in event.links)
                 group.recreated.append(event)
             else:
                 group.dependents.append(event)
@@ -153,8 +155,10 @@ class _Grouper:
         return group
 
     def _causes(self, key: bytes, event: Event) -> Iterator[DeletionGroup]:
-        yield from (self._terminating[one] for one in possible_containers(key) if one in self._terminating)
-        yield from (self._owners[one] for one in event.causes if one in self._owners)
+        yield from (
+            self._terminating[container] for container in possible_containers(key) if container in self._terminating
+        )
+        yield from (self._owners[uid] for uid in event.causes if uid in self._owners)
 
     def _burst(self, key: bytes, event: Event) -> DeletionGroup:
         """Continue the burst in the key's directory, unless the key is newer than it, as in a work queue."""

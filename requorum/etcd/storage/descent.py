@@ -65,9 +65,9 @@ class State:
         return {member.id for member in self.db.members}.union(self.db.removed)
 
 
-def relate(one: State, other: State) -> Relation:
+def relate(state: State, other: State) -> Relation:
     """Compare two databases by a few of their records. Their order does not matter."""
-    lower, higher = sorted((one, other), key=lambda state: state.db.revision)
+    lower, higher = sorted((state, other), key=lambda state: state.db.revision)
     if _have_other_users(lower.db, higher.db):
         return Relation.DIFFERENT
     relation = Relation.UNKNOWN
@@ -96,16 +96,16 @@ def has_restore_between(lower: State, higher: State) -> bool:
     return entries < revisions
 
 
-def is_altered_copy(one: State, other: State) -> bool:
+def is_altered_copy(state: State, other: State) -> bool:
     """Return whether two databases are at the same entry of a Raft log, and differ in the bytes of one recent record.
 
     Damage explains that, whereas two histories would have to agree in everything else by chance. Neither database is
     newer, so the caller has to compare their keys before it uses one.
     """
-    if _position_of(one) != _position_of(other):
+    if _position_of(state) != _position_of(other):
         return False
     with suppress(DataError):
-        differing = _find_differing(one.read_up_to(one.db.revision), other.read_up_to(other.db.revision))
+        differing = _find_differing(state.read_up_to(state.db.revision), other.read_up_to(other.db.revision))
         if len(differing) == 1:
             [(ours, theirs)] = differing
             return len(ours) == len(theirs)

@@ -80,7 +80,7 @@ def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = 
     db = read_image(image)
     applied = db.consistent_index or 0
     ranges = tuple(compared_ranges(read_request(e.data) for e in entries if applied < e.index <= commit and not e.type))
-    store = read_keyspace(image, lambda key: any(key in one for one in ranges))
+    store = read_keyspace(image, lambda key: any(key in key_range for key_range in ranges))
     return apply_entries(store, db, entries, commit, version, read_users_and_roles(image))
 
 
@@ -92,7 +92,7 @@ def apply_entries(
     gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED), dormant)
     last = applied
     try:
-        for entry in gate.replay((one for one in entries if one.index <= commit), applied):
+        for entry in gate.replay((entry for entry in entries if entry.index <= commit), applied):
             last = entry.index
     except GapError as error:
         raise DataError(f"{error}: older segments are needed") from None
@@ -126,10 +126,10 @@ def load_keys(image: Image, store: Keyspace) -> None:
         if not earlier <= main <= store.revision:
             raise DataError(f"expected revisions in order up to {store.revision}, found {main} after {earlier}")
         earlier = main
-        found = parse(value)
-        name, key = found.bytes(1), Key(found.number(2), main, found.number(4), signed(found.number(6)))
+        record = parse(value)
+        name, key = record.bytes(1), Key(record.number(2), main, record.number(4), signed(record.number(6)))
         # `snapshot restore --bump-revision` leaves a record without a name, which clients do not see.
-        store.load_record(main, name, key if name and not tombstone else None, found.bytes(5))
+        store.load_record(main, name, key if name and not tombstone else None, record.bytes(5))
 
 
 def read_users_and_roles(image: Image | None) -> AuthStore:
@@ -173,7 +173,7 @@ def parse_pages(output: str) -> tuple[int, dict[bytes, Key]]:
         first, *pages = output.splitlines()
         page: Any = {"more": True}
         for line in pages:
-            answers = [one for response in json.loads(line)["responses"] for one in response["Response"].values()]
+            answers = [answer for response in json.loads(line)["responses"] for answer in response["Response"].values()]
             keys.update(map(key_in, answers[0].get("kvs", ())))
             page = answers[-1]
         if page.get("more"):

@@ -49,7 +49,7 @@ def read_digests(image: Image, entries: Iterable[Entry], version: str, revision:
         return KeyDigests(revision, _stored(image, revision))
     applied = db.consistent_index or 0
     ranges = tuple(compared_ranges(read_request(e.data) for e in entries if e.index > applied and not e.type))
-    store = read_keyspace(image, lambda key: any(key in one for one in ranges))
+    store = read_keyspace(image, lambda key: any(key in key_range for key_range in ranges))
     store.wants_value = lambda key: True
     gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED))
     for _ in gate.replay(entries, applied):
@@ -65,9 +65,9 @@ def _stored(image: Image, revision: int) -> dict[bytes, bytes]:
         main, is_tombstone = revision_of(item)
         if main > revision:
             break
-        found = parse(record)
+        fields = parse(record)
         if is_tombstone:
-            values.pop(found.bytes(1), None)
-        elif found.bytes(1):  # a revision bump leaves a record without a key
-            values[found.bytes(1)] = digest(found.bytes(5))
+            values.pop(fields.bytes(1), None)
+        elif fields.bytes(1):  # a revision bump leaves a record without a key
+            values[fields.bytes(1)] = digest(fields.bytes(5))
     return values

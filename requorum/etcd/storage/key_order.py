@@ -25,14 +25,14 @@ class KeyOrder:
 
     def between(self, first: bytes, end: bytes | None) -> list[bytes]:
         """Return the keys from `first` up to but excluding `end`, in order. None means that there is no upper bound."""
-        found: list[bytes] = []
+        keys: list[bytes] = []
         for names in (self._old, self._new):
             part = slice(bisect_left(names, first), None if end is None else bisect_left(names, end))
             names[part] = present = [name for name in names[part] if name in self._keys]
-            found += present
-        found.sort()
+            keys += present
+        keys.sort()
         # A key that was deleted and created again can be listed twice.
-        return [name for at, name in enumerate(found) if not at or name != found[at - 1]]
+        return [name for at, name in enumerate(keys) if not at or name != keys[at - 1]]
 
 
 def prefix_end(prefix: bytes) -> bytes:

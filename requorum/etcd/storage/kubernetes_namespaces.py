@@ -74,13 +74,13 @@ class _Namespace:
         # OpenShift has cluster-scoped keys such as oauth/clients/NAME, which only their value gives away.
         self._owners = {
             key: self._graph.owners[key]
-            for key, one in self._objects.items()
+            for key, stored in self._objects.items()
             if key == own
-            or (split_key(key).namespace and (one is None or one.namespace or not key.startswith(ROOTS[2])))
+            or (split_key(key).namespace and (stored is None or stored.namespace or not key.startswith(ROOTS[2])))
         }
         """Every key of the namespace, with the keys of its owners; None for an owner that was not found."""
         services = ((key, read_object(now[key])) for key in now if split_key(key).resource == SERVICES)
-        self._holders = {address: key for key, one in services if one for address in one.addresses}
+        self._holders = {address: key for key, service in services if service for address in service.addresses}
         self._left_out: dict[bytes, str] = {}
 
     def select(self) -> Selection:
@@ -99,18 +99,18 @@ class _Namespace:
         return Selection(keys, self._left_out, tuple(self._warnings([key for key in keys if key not in self._now])))
 
     def _reason_to_leave_out(self, key: bytes) -> str:
-        resource, one = split_key(key).resource, self._objects[key]
+        resource, stored = split_key(key).resource, self._objects[key]
         if resource == b"events":
             return EVENT
-        if one is None:
+        if stored is None:
             return ""
-        if resource == b"pods" and any(owner.is_controller for owner in one.owners):
+        if resource == b"pods" and any(owner.is_controller for owner in stored.owners):
             return CONTROLLED
         if is_terminating(self._old[key]):
             return TERMINATING
-        if one.owners and all(map(self._is_gone, one.owners, self._owners[key])):
+        if stored.owners and all(map(self._is_gone, stored.owners, self._owners[key])):
             return ORPHAN
-        return TAKEN if one.addresses & self._holders.keys() else ""
+        return TAKEN if stored.addresses & self._holders.keys() else ""
 
     def _is_gone(self, owner: Owner, key: bytes | None) -> bool:
         if key is None:
@@ -130,7 +130,7 @@ class _Namespace:
                 remedy = "Create the Service again, or free the address and repeat the command."
                 yield Problem("namespace-service-address", "", summary, remedy)
         services = [key for key in written if split_key(key).resource == SERVICES]
-        if services := [key for key in services if (one := self._objects[key]) is None or one.addresses]:
+        if services := [key for key in services if (stored := self._objects[key]) is None or stored.addresses]:
             summary = (
                 "Services get their old cluster IPs and node ports back. A new Service may take the same ones until "
                 f"the API server notices that, and a load balancer may get a new address: {_listed(services)}."
@@ -144,11 +144,15 @@ class _Namespace:
                 key_text(split_key(key).name) for key in self._now if split_key(key).resource == b"persistentvolumes"
             }
             if lost := [
-                key for key in claims if (one := self._objects[key]) and one.volume and one.volume not in volumes
+                key
+                for key in claims
+                if (stored := self._objects[key]) and stored.volume and stored.volume not in volumes
             ]:
                 summary += f" The PersistentVolume no longer exists for {_listed(lost)}."
             yield Problem("namespace-volume-data", "", summary, "Restore deleted volumes from your storage backups.")
-        definitions = {found for key in written for found in possible_containers(key)[:1] if found in self._old}
+        definitions = {
+            definition for key in written for definition in possible_containers(key)[:1] if definition in self._old
+        }
         if gone := sorted(key for key in definitions if key not in self._now or is_terminating(self._now[key])):
             summary = f"The API does not serve custom resources whose definition was deleted: {_listed(gone)}."
             remedy = "Install each definition again, or bring it back with `--undelete KEY`."

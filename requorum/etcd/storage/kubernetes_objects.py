@@ -57,14 +57,16 @@ def _from_protobuf(value: bytes) -> StoredObject:
     envelope = parse(value[len(PROTOBUF) :])
     kind, body = parse(envelope.bytes(1)).bytes(2), parse(envelope.bytes(_RAW))
     metadata = parse(body.bytes(_METADATA))
-    service, claim = (parse(body.bytes(2) if kind == one else b"") for one in (b"Service", b"PersistentVolumeClaim"))
+    service, claim = (
+        parse(body.bytes(2) if kind == wanted else b"") for wanted in (b"Service", b"PersistentVolumeClaim")
+    )
     owners = tuple(
-        Owner(one.bytes(1).decode(), one.bytes(3).decode(), one.bytes(4).decode(), bool(one.number(6)))
-        for one in map(parse, metadata.repeated.get(13, ()))
+        Owner(owner.bytes(1).decode(), owner.bytes(3).decode(), owner.bytes(4).decode(), bool(owner.number(6)))
+        for owner in map(parse, metadata.repeated.get(13, ()))
     )
     addresses = _addresses(
-        [one.decode() for one in (service.bytes(3), *service.repeated.get(18, ()))],
-        [service.number(12), *(parse(one).number(5) for one in service.repeated.get(1, ()))],
+        [address.decode() for address in (service.bytes(3), *service.repeated.get(18, ()))],
+        [service.number(12), *(parse(port).number(5) for port in service.repeated.get(1, ()))],
     )
     return StoredObject(
         metadata.bytes(3).decode(), metadata.bytes(5).decode(), owners, addresses, claim.bytes(3).decode()
@@ -77,20 +79,20 @@ def _from_json(value: bytes) -> StoredObject:
     service = body.get("spec", {}) if kind == "Service" else {}
     claim = body.get("spec", {}) if kind == "PersistentVolumeClaim" else {}
     owners = tuple(
-        Owner(str(one["kind"]), str(one["name"]), str(one["uid"]), bool(one.get("controller")))
-        for one in metadata.get("ownerReferences") or ()
+        Owner(str(owner["kind"]), str(owner["name"]), str(owner["uid"]), bool(owner.get("controller")))
+        for owner in metadata.get("ownerReferences") or ()
     )
     addresses = _addresses(
         [service.get("clusterIP", ""), *service.get("clusterIPs", ())],
-        [service.get("healthCheckNodePort", 0), *(one.get("nodePort", 0) for one in service.get("ports", ()))],
+        [service.get("healthCheckNodePort", 0), *(port.get("nodePort", 0) for port in service.get("ports", ()))],
     )
     namespace, uid = str(metadata.get("namespace", "")), str(metadata.get("uid", ""))
     return StoredObject(namespace, uid, owners, addresses, str(claim.get("volumeName", "")))
 
 
 def _addresses(ips: list[str], ports: list[int]) -> frozenset[str]:
-    found = {f"cluster IP {one}" for one in ips if one not in ("", "None")}
-    return frozenset(found | {f"node port {one}" for one in ports if one})
+    cluster_ips = {f"cluster IP {address}" for address in ips if address not in ("", "None")}
+    return frozenset(cluster_ips | {f"node port {port}" for port in ports if port})
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,13 +118,13 @@ def read_metadata(value: bytes) -> tuple[Links | None, bool]:
     """Return an object's links, and whether it has a `deletionTimestamp`. Other values have no links."""
     try:
         if value.startswith(PROTOBUF):
-            found = parse(parse(parse(value[len(PROTOBUF) :]).bytes(_RAW)).bytes(_METADATA))
-            owners = [(one.bytes(4), bool(one.number(6))) for one in map(parse, found.repeated.get(13, ()))]
-            return _links(found.bytes(5), owners), _DELETION_TIMESTAMP in found.repeated
+            fields = parse(parse(parse(value[len(PROTOBUF) :]).bytes(_RAW)).bytes(_METADATA))
+            owners = [(owner.bytes(4), bool(owner.number(6))) for owner in map(parse, fields.repeated.get(13, ()))]
+            return _links(fields.bytes(5), owners), _DELETION_TIMESTAMP in fields.repeated
         if value.startswith(b"{") and b'"metadata"' in value:
             metadata = json.loads(value)["metadata"]
             references = metadata.get("ownerReferences") or ()
-            owners = [(one["uid"].encode(), bool(one.get("controller"))) for one in references]
+            owners = [(owner["uid"].encode(), bool(owner.get("controller"))) for owner in references]
             return _links(metadata.get("uid", "").encode(), owners), bool(metadata.get("deletionTimestamp"))
     except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None, False
@@ -132,7 +134,7 @@ def read_metadata(value: bytes) -> tuple[Links | None, bool]:
 def _links(uid: bytes, owners: list[tuple[bytes, bool]]) -> Links | None:
     if not uid:
         return None
-    own, *others = (hashlib.blake2b(one, digest_size=_DIGEST).digest() for one in (uid, *dict(owners)))
+    own, *others = (hashlib.blake2b(full_uid, digest_size=_DIGEST).digest() for full_uid in (uid, *dict(owners)))
     return Links(own, tuple(others), any(is_controller for _, is_controller in owners))
 
 
@@ -143,15 +145,15 @@ def is_terminating(value: bytes) -> bool:
 
 def container_of(key: bytes) -> tuple[str, bytes] | None:
     """Return the kind and name of an object whose deletion also deletes its contents; None for any other key."""
-    found = _CONTAINER.fullmatch(key)
-    if found is None:
+    match = _CONTAINER.fullmatch(key)
+    if match is None:
         return None
-    return "namespace" if found[1] == _NAMESPACES else "custom resource definition", found[2]
+    return "namespace" if match[1] == _NAMESPACES else "custom resource definition", match[2]
 
 
 def namespace_of(key: bytes) -> bytes:
     """Return the name of an object's namespace; empty if it has none."""
-    return b"".join(one.rpartition(b"/")[2] for one in possible_containers(key)[1:])
+    return b"".join(container.rpartition(b"/")[2] for container in possible_containers(key)[1:])
 
 
 def resource_of(key: bytes) -> bytes:
@@ -167,7 +169,7 @@ def possible_containers(key: bytes) -> list[bytes]:
         return []
     if not rest:
         return []
-    found = [b"/%b/%b/%b.%b" % (root, _DEFINITIONS, second, first)]
+    containers = [b"/%b/%b/%b.%b" % (root, _DEFINITIONS, second, first)]
     if len(rest) > 1 or b"." not in first:  # /registry/GROUP/RESOURCE/NAME has no namespace
-        found.append(b"/%b/%b/%b" % (root, _NAMESPACES, [second, *rest][-2]))
-    return found
+        containers.append(b"/%b/%b/%b" % (root, _NAMESPACES, [second, *rest][-2]))
+    return containers

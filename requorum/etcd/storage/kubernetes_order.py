@@ -42,7 +42,7 @@ def split_key(key: bytes) -> KeyPath:
 
 def is_plain_data(key: bytes, value: bytes) -> bool:
     """Return whether an object is known to have no owner, and is of a kind for which no controller creates others."""
-    return split_key(key).resource in _DATA and (one := read_object(value)) is not None and not one.owners
+    return split_key(key).resource in _DATA and (stored := read_object(value)) is not None and not stored.owners
 
 
 def order_keys(values: Mapping[bytes, bytes], *, is_collector_stopped: bool) -> list[bytes]:
@@ -62,8 +62,8 @@ class OwnerGraph:
         for key in values:
             self._by_name[split_key(key)[1:]].append(key)
         self.owners = {
-            key: [self._find(owner, split_key(key).namespace) for owner in one.owners] if one else []
-            for key, one in self.objects.items()
+            key: [self._find(owner, split_key(key).namespace) for owner in stored.owners] if stored else []
+            for key, stored in self.objects.items()
         }
         """The keys of each object's owners; None for an owner that was not found."""
 
@@ -71,8 +71,8 @@ class OwnerGraph:
         """Return an owner's key. An encrypted one is recognized by its name and the stem of its kind."""
         stem, name = (text.encode(errors="replace") for text in (owner.kind.lower()[:-1], owner.name))
         for key in self._by_name.get((namespace, name), []) + self._by_name.get((b"", name), []):
-            one, plural = self.objects[key], split_key(key).resource.removesuffix(b"/specs").rpartition(b"/")[2]
-            if one.uid == owner.uid if one else plural.startswith(stem) and len(plural) <= len(stem) + 3:
+            stored, plural = self.objects[key], split_key(key).resource.removesuffix(b"/specs").rpartition(b"/")[2]
+            if stored.uid == owner.uid if stored else plural.startswith(stem) and len(plural) <= len(stem) + 3:
                 return key
         return None
 
@@ -91,7 +91,7 @@ class OwnerGraph:
     def owners_first(self, keys: Collection[bytes]) -> list[bytes]:
         """Put each object right after its last owner, which leaves that owner's controller little time to replace it."""
         ranked = sorted(keys, key=self._rank)
-        awaited = {key: {one for one in self.owners[key] if one and one in keys} for key in ranked}
+        awaited = {key: {owner for owner in self.owners[key] if owner and owner in keys} for key in ranked}
         dependents = defaultdict(list)
         for key in reversed(ranked):
             for owner in awaited[key]:

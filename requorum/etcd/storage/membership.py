@@ -67,37 +67,37 @@ def membership(
     """
     bootstrap_indexes = frozenset() if raft else bootstrap_entries(changes)
     later = [change for change in changes if raft is None or change.index > raft.index]
-    found = _listed(db)
+    members = _listed(db)
     removed = _removed_ids(db)
     applied = _applied_up_to(db, later)
     # A leader proposes a promotion only for a learner that it has, so that member's addition was accepted.
     promoted = {change.node_id for change in later if change.kind == "promote"}
     if raft or bootstrap_indexes:
         known = {change.node_id for change in later if change.kind in _ADDS} | (raft.ids if raft else set())
-        found = {id_: member for id_, member in found.items() if id_ in known}
+        members = {id_: member for id_, member in members.items() if id_ in known}
         removed &= {change.node_id for change in later if change.kind == "remove"}
     if raft:
-        found |= {id_: _raft_member(id_, found.get(id_), raft) for id_ in raft.ids - removed}
+        members |= {id_: _raft_member(id_, members.get(id_), raft) for id_ in raft.ids - removed}
     for change in later:
         if change.index > committed:
             break
         if change.node_id in removed:  # ErrIDRemoved, or the database is ahead
             continue
         if change.index in bootstrap_indexes:
-            found[change.node_id] = _initial_member(change, found.get(change.node_id), later)
+            members[change.node_id] = _initial_member(change, members.get(change.node_id), later)
         elif change.kind in _ADDS:
-            if change.index > applied and (change.node_id in promoted or _is_valid_addition(found, change)):
-                found.setdefault(change.node_id, _added(change))
-        elif change.node_id not in found:  # ErrIDNotFound
+            if change.index > applied and (change.node_id in promoted or _is_valid_addition(members, change)):
+                members.setdefault(change.node_id, _added(change))
+        elif change.node_id not in members:  # ErrIDNotFound
             continue
         elif change.kind == "remove":
-            del found[change.node_id]
+            del members[change.node_id]
             removed.add(change.node_id)
         elif change.kind == "promote":  # ErrMemberNotLearner changes nothing here
-            found[change.node_id] = replace(found[change.node_id], is_learner=False)
-        elif _has_unused_urls(found, change):
-            found[change.node_id] = replace(found[change.node_id], peer_urls=change.peer_urls)
-    return found
+            members[change.node_id] = replace(members[change.node_id], is_learner=False)
+        elif _has_unused_urls(members, change):
+            members[change.node_id] = replace(members[change.node_id], peer_urls=change.peer_urls)
+    return members
 
 
 def with_known_urls(members: Iterable[DbMember], others: Iterable[DbMember]) -> tuple[DbMember, ...]:

@@ -156,33 +156,37 @@ class Keyspace:
         operations = list(self._chosen_operations(as_replayed(txn, etcd)))
         if self._is_out_of_space and _has_put(txn, nested=etcd.counts_nested_puts):
             return
-        for one in operations:
-            if isinstance(one, Put) and not self._may_put(one):
+        for operation in operations:
+            if isinstance(operation, Put) and not self._may_put(operation):
                 return
-            if isinstance(one, Range) and one.revision and not self.compacted <= one.revision <= self.revision:
+            if (
+                isinstance(operation, Range)
+                and operation.revision
+                and not self.compacted <= operation.revision <= self.revision
+            ):
                 return
         self.revision += 1
         changed = False
-        for one in operations:
-            if isinstance(one, Put):
-                if (one.keeps_value or one.keeps_lease) and one.key not in self.keys:
+        for operation in operations:
+            if isinstance(operation, Put):
+                if (operation.keeps_value or operation.keeps_lease) and operation.key not in self.keys:
                     raise DataError("a transaction deletes a key, then keeps its value or lease: this crashes etcd")
-                self._put(one)
+                self._put(operation)
                 changed = True
-            elif isinstance(one, Delete):
-                found = list(self._range(one.key, one.end))
-                self._drop(found)
-                changed = changed or bool(found)
+            elif isinstance(operation, Delete):
+                deleted = list(self._range(operation.key, operation.end))
+                self._drop(deleted)
+                changed = changed or bool(deleted)
         if not changed:
             self.revision -= 1
 
     def _chosen_operations(self, txn: Txn) -> Iterator[Operation]:
         """Yield the operations that run. Every comparison, including nested ones, sees the state before the transaction."""
-        for one in txn.success if all(self._is_satisfied(compare) for compare in txn.compares) else txn.failure:
-            if isinstance(one, Txn):
-                yield from self._chosen_operations(one)
+        for operation in txn.success if all(self._is_satisfied(compare) for compare in txn.compares) else txn.failure:
+            if isinstance(operation, Txn):
+                yield from self._chosen_operations(operation)
             else:
-                yield one
+                yield operation
 
     def _is_satisfied(self, compare: Compare) -> bool:
         keys = list(self._range(compare.key, compare.end))
@@ -203,18 +207,18 @@ class KeyRange:
         """Return the range that etcd's client requests for a prefix. It never includes the empty key."""
         return cls(prefix or b"\0", prefix_end(prefix) or b"\0")
 
-    def __contains__(self, found: bytes) -> bool:
+    def __contains__(self, key: bytes) -> bool:
         if not self.end:
-            return found == self.key
-        return self.key <= found and (self.end == b"\0" or found < self.end)
+            return key == self.key
+        return self.key <= key and (self.end == b"\0" or key < self.end)
 
 
 def compared_ranges(requests: Iterable[Request | Operation]) -> Iterator[KeyRange]:
     """Yield the key ranges whose values any of these transactions compares."""
-    for one in requests:
-        if isinstance(one, Txn):
-            yield from (KeyRange(c.key, c.end) for c in one.compares if c.target == VALUE)
-            yield from compared_ranges((*one.success, *one.failure))
+    for request in requests:
+        if isinstance(request, Txn):
+            yield from (KeyRange(c.key, c.end) for c in request.compares if c.target == VALUE)
+            yield from compared_ranges((*request.success, *request.failure))
 
 
 def as_replayed(txn: Txn, etcd: Capabilities) -> Txn:
@@ -223,8 +227,10 @@ def as_replayed(txn: Txn, etcd: Capabilities) -> Txn:
     Before 3.7 it drops the top-level reads, though not nested ones (removeNeedlessRangeReqs). Such a read then does not
     fail the transaction, even if its revision is compacted or its sender may not read the key.
     """
-    if etcd.ignores_missing_operand and not all(one.has_operand for one in txn.compares):
-        txn = replace(txn, compares=tuple(one if one.has_operand else _as_equal(one) for one in txn.compares))
+    if etcd.ignores_missing_operand and not all(compare.has_operand for compare in txn.compares):
+        txn = replace(
+            txn, compares=tuple(compare if compare.has_operand else _as_equal(compare) for compare in txn.compares)
+        )
     if etcd.checks_replayed_reads:
         return txn
     return replace(txn, success=_without_reads(txn.success), failure=_without_reads(txn.failure))
@@ -239,13 +245,13 @@ def _as_equal(compare: Compare) -> Compare:
 
 def _has_put(txn: Txn, *, nested: bool) -> bool:
     return any(
-        isinstance(one, Put) or (nested and isinstance(one, Txn) and _has_put(one, nested=True))
-        for one in (*txn.success, *txn.failure)
+        isinstance(operation, Put) or (nested and isinstance(operation, Txn) and _has_put(operation, nested=True))
+        for operation in (*txn.success, *txn.failure)
     )
 
 
 def _without_reads(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
-    return tuple(one for one in operations if not isinstance(one, Range))
+    return tuple(operation for operation in operations if not isinstance(operation, Range))
 
 
 def evaluate(compare: Compare, key: Key, value: bytes) -> bool:
@@ -253,10 +259,10 @@ def evaluate(compare: Compare, key: Key, value: bytes) -> bool:
     if compare.result > 3:
         return True  # etcd does not validate the operator, and an unknown one succeeds (compareKV).
     if compare.target == VALUE:
-        found = (value > compare.value) - (value < compare.value)
+        sign = (value > compare.value) - (value < compare.value)
     else:
         number = {0: key.version, 1: key.created, 2: key.changed, 4: key.lease}.get(compare.target)
         if number is None:
             raise DataError(f"expected a compare of target 0 to 4, found {compare.target}")
-        found = (number > compare.number) - (number < compare.number)
-    return (found == 0, found > 0, found < 0, found != 0)[compare.result]
+        sign = (number > compare.number) - (number < compare.number)
+    return (sign == 0, sign > 0, sign < 0, sign != 0)[compare.result]

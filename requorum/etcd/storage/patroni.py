@@ -61,12 +61,12 @@ class PatroniFinder:
     """Collects clusters from keys and later writes. Deletions are ignored, since a node that has left may still have data."""
 
     def __init__(self, known: Iterable[PatroniCluster] = ()) -> None:
-        self._found = {(one.prefix, one.is_v2): one for one in known}
+        self._found = {(cluster.prefix, cluster.is_v2): cluster for cluster in known}
 
     @property
     def clusters(self) -> tuple[PatroniCluster, ...]:
         """Those that name a node. The data of any other cannot favour one."""
-        return tuple(one for _, one in sorted(self._found.items()) if one.nodes)
+        return tuple(cluster for _, cluster in sorted(self._found.items()) if cluster.nodes)
 
     @property
     def wanted_keys(self) -> list[bytes]:
@@ -83,29 +83,29 @@ class PatroniFinder:
         prefix = prefix.rpartition(b"/")[0] if is_report else prefix
         if not (is_report or is_config or (prefix, is_v2) in self._found):
             return
-        one = self._found.get((prefix, is_v2), PatroniCluster(prefix, is_v2))
+        cluster = self._found.get((prefix, is_v2), PatroniCluster(prefix, is_v2))
         if is_report:
-            one = replace(one, nodes={**one.nodes, name.decode(errors="replace"): str(fields["api_url"])})
+            cluster = replace(cluster, nodes={**cluster.nodes, name.decode(errors="replace"): str(fields["api_url"])})
         elif name == b"config":
             standby = fields.get("standby_cluster")
-            one = replace(
-                one,
+            cluster = replace(
+                cluster,
                 cycle_seconds=_number(fields, "loop_wait") + 2 * _number(fields, "retry_timeout"),
                 is_paused=str(fields.get("pause")).lower() in ("true", "on", "yes", "1"),
                 is_standby=isinstance(standby, dict) and any(map(standby.get, ("host", "port", "restore_command"))),
                 maximum_lag=_number(fields, "maximum_lag_on_failover"),
             )
         elif name == b"initialize":
-            one = replace(one, system_id=value.decode(errors="replace"))
+            cluster = replace(cluster, system_id=value.decode(errors="replace"))
         elif name == b"status":
-            one = replace(one, position=_number(fields, "optime"))
+            cluster = replace(cluster, position=_number(fields, "optime"))
         elif name == b"failsafe":
-            one = replace(one, nodes={**{node: str(url) for node, url in fields.items()}, **one.nodes})
+            cluster = replace(cluster, nodes={**{node: str(url) for node, url in fields.items()}, **cluster.nodes})
         elif name == b"leader":
-            one = replace(one, leader=value.decode(errors="replace"))
+            cluster = replace(cluster, leader=value.decode(errors="replace"))
         elif name in (b"sync", b"failover") and (node := fields.get("leader") or fields.get("member")):
-            one = replace(one, nodes={str(node): "", **one.nodes})
-        self._found[prefix, is_v2] = one
+            cluster = replace(cluster, nodes={str(node): "", **cluster.nodes})
+        self._found[prefix, is_v2] = cluster
 
     def add_entry(self, data: bytes, *, is_applied: bool = False) -> None:
         """Process a normal WAL entry. If the database has applied it, only a v2 write counts. Raises DataError."""
@@ -115,9 +115,9 @@ class PatroniFinder:
         if isinstance(request, V2) and request.method == "PUT":
             self.add_key(request.path.removeprefix(_V2_ROOT).encode(), parse(data).bytes(_V2_VALUE), is_v2=True)
         elif not is_applied:
-            for one in possible_writes(request):
-                if isinstance(one, Put):
-                    self.add_key(one.key, one.value)
+            for write in possible_writes(request):
+                if isinstance(write, Put):
+                    self.add_key(write.key, write.value)
 
 
 def find_after_replay(known: Iterable[PatroniCluster], entries: Iterable[Entry]) -> tuple[PatroniCluster, ...]:
@@ -132,10 +132,10 @@ def find_after_replay(known: Iterable[PatroniCluster], entries: Iterable[Entry])
 def json_object(text: bytes) -> dict[str, Any]:
     """Return the fields of a JSON object; none for anything else."""
     try:
-        found = json.loads(text)
+        decoded = json.loads(text)
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return decoded if isinstance(decoded, dict) else {}
 
 
 def _number(fields: Mapping[str, Any], name: str) -> int:

@@ -91,7 +91,7 @@ class _Check:
 
     def _may_run(self, txn: Txn) -> bool:
         """Check both branches, whichever of them runs."""
-        may_compare = all(self._may(READ, one.key, one.end) for one in txn.compares)
+        may_compare = all(self._may(READ, compare.key, compare.end) for compare in txn.compares)
         return may_compare and all(map(self._may_include, (*txn.success, *txn.failure)))
 
     def _may_include(self, operation: Operation) -> bool:
@@ -136,12 +136,14 @@ def _changed(auth: AuthStore, request: Auth, *, protected: str | None) -> AuthSt
         roles[name] = ()
     elif what == "role delete" and name in roles and name != protected:
         del roles[name]
-        users = {one: User(found.roles - {name}) for one, found in users.items()}
+        users = {user_name: User(account.roles - {name}) for user_name, account in users.items()}
     elif what == "role grant permission" and name in roles:
         new = read_permission(fields.bytes(2))
-        roles[name] = (*(one for one in roles[name] if (one.key, one.end) != (new.key, new.end)), new)
+        roles[name] = (*(grant for grant in roles[name] if (grant.key, grant.end) != (new.key, new.end)), new)
     elif what == "role revoke permission" and name in roles:
-        roles[name] = tuple(one for one in roles[name] if (one.key, one.end) != (fields.bytes(2), fields.bytes(3)))
+        roles[name] = tuple(
+            grant for grant in roles[name] if (grant.key, grant.end) != (fields.bytes(2), fields.bytes(3))
+        )
         if roles[name] == auth.roles[name]:
             return auth
     else:

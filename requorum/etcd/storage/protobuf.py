@@ -38,8 +38,8 @@ class Message:
 
     def bytes(self, tag: int) -> bytes:
         """Return the last value of a bytes field; empty if it is absent."""
-        found = self.repeated.get(tag)
-        return found[-1] if found else b""
+        values = self.repeated.get(tag)
+        return values[-1] if values else b""
 
 
 @lru_cache(maxsize=4096)  # Tags, sizes and revisions repeat from one record to the next.

@@ -52,12 +52,16 @@ find -L . {shlex.quote(wal_dir)} -maxdepth 1 -ignore_readdir_race -type f -size 
 
 def newest(output: str, settled: int) -> ConfState | None:
     """Return the newest readable snapshot in the output of `command` whose index is known to be committed."""
-    found = []
+    snapshots = []
     for line in output.splitlines():
         with suppress(DataError, ValueError):  # etcd also ignores a damaged snapshot
             name, size, head, tail = line.split()
-            found.append(read(name, int(size), base64.b64decode(head), base64.b64decode(tail)))
-    return max((one for one in found if one.index <= settled), key=lambda one: one.index, default=None)
+            snapshots.append(read(name, int(size), base64.b64decode(head), base64.b64decode(tail)))
+    return max(
+        (snapshot for snapshot in snapshots if snapshot.index <= settled),
+        key=lambda snapshot: snapshot.index,
+        default=None,
+    )
 
 
 def file_name(term: int, index: int) -> str:
@@ -66,8 +70,8 @@ def file_name(term: int, index: int) -> str:
 
 def whole_file(output: str, name: str) -> bytes | None:
     """Return the content of a snapshot, if the output of `command` has all of it."""
-    found = re.search(rf"^{re.escape(name)} (\d+) \S* (\S*)$", output, re.MULTILINE)
-    return base64.b64decode(found[2]) if found and int(found[1]) <= _TAIL else None
+    match = re.search(rf"^{re.escape(name)} (\d+) \S* (\S*)$", output, re.MULTILINE)
+    return base64.b64decode(match[2]) if match and int(match[1]) <= _TAIL else None
 
 
 def has_valid_checksum(size: int, head: bytes, rest: Iterable[bytes] = ()) -> bool:
@@ -125,12 +129,12 @@ def _metadata_offset(head: bytes, size: int) -> int:
 
 def _members(conf_state: bytes) -> tuple[frozenset[int], frozenset[int]]:
     """Return the voters and learners of a raftpb.ConfState. Raises DataError during a joint configuration change."""
-    found: dict[int, set[int]] = {1: set(), 2: set(), 5: set()}
+    ids_by_field: dict[int, set[int]] = {1: set(), 2: set(), 5: set()}
     at = 0
     while at < len(conf_state):
         tag, at = varint(conf_state, at)
         value, at = varint(conf_state, at)
-        if tag & 7 or tag >> 3 not in found:  # etcd makes one change at a time
+        if tag & 7 or tag >> 3 not in ids_by_field:  # etcd makes one change at a time
             raise DataError(f"expected voters and learners, found field {tag >> 3}")
-        found[tag >> 3].add(value)
-    return frozenset(found[1]), frozenset(found[2])
+        ids_by_field[tag >> 3].add(value)
+    return frozenset(ids_by_field[1]), frozenset(ids_by_field[2])

@@ -64,7 +64,7 @@ class PendingWrites:
     @property
     def queries(self) -> bytes:
         """The input of `sandbox.changes_since`."""
-        lines = [*(f"txn {one}" for one in self.reads), *(f"lease {one:x}" for one in self.asked_leases)]
+        lines = [*(f"txn {read}" for read in self.reads), *(f"lease {lease:x}" for lease in self.asked_leases)]
         return "".join(f"{line}\n" for line in lines).encode()
 
     def differences(self, output: str) -> list[str]:
@@ -72,8 +72,8 @@ class PendingWrites:
 
         Raises ValueError if `output` is malformed or incomplete, and DataError if no prediction is possible.
         """
-        compared = tuple(compared_ranges(read_request(one.data) for one in self.entries))
-        store = empty_keyspace(self.db, lambda key: any(key in one for one in compared))
+        compared = tuple(compared_ranges(read_request(entry.data) for entry in self.entries))
+        store = empty_keyspace(self.db, lambda key: any(key in key_range for key_range in compared))
         store.leases = set(self.leases)
         try:
             revision, changed = self._parse(output, store.keys, store.values)
@@ -89,8 +89,8 @@ class PendingWrites:
         answers: Iterator[Any] = map(json.loads, output.splitlines())
         for _ in self.reads:
             for response in next(answers)["responses"]:
-                [found] = response["Response"].values()
-                for item in found.get("kvs", ()):
+                [listing] = response["Response"].values()
+                for item in listing.get("kvs", ()):
                     name, key = key_in(item)
                     if key.changed <= self.db.revision:
                         before[name] = key
@@ -130,8 +130,8 @@ def read_leases() -> Generator[list[Range], list[bytes], frozenset[int]]:
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
     buckets = yield from find_remote_buckets(reader)
-    found = (yield from reader.items({b"": buckets[b"lease"]}))[b""] if b"lease" in buckets else []
-    return frozenset(int.from_bytes(key, "big", signed=True) for _, key, _ in found)
+    leases = (yield from reader.items({b"": buckets[b"lease"]}))[b""] if b"lease" in buckets else []
+    return frozenset(int.from_bytes(key, "big", signed=True) for _, key, _ in leases)
 
 
 def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) -> PendingWrites | None:
@@ -160,9 +160,9 @@ def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) 
     except DataError:
         return None
     operations = list(flattened(requests))
-    used = {one.lease for one in operations if isinstance(one, Put | Grant | Revoke)} - {0}
+    used = {operation.lease for operation in operations if isinstance(operation, Put | Grant | Revoke)} - {0}
     # With authentication, using a lease needs the permission to write all of its keys.
-    asked = used if db.auth else {one.lease for one in requests if isinstance(one, Revoke)} - {0}
+    asked = used if db.auth else {request.lease for request in requests if isinstance(request, Revoke)} - {0}
     # Most versions do not load a lease with a negative ID at their start, so they cannot name its keys.
     if len(asked) > MAX_LEASES or min(used, default=0) < 0:
         return None
@@ -171,27 +171,27 @@ def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) 
 
 
 def flattened(requests: Iterable[Request | Operation]) -> Iterator[Request | Operation]:
-    for one in requests:
-        yield one
-        if isinstance(one, Txn):
-            yield from flattened((*one.success, *one.failure))
+    for request in requests:
+        yield request
+        if isinstance(request, Txn):
+            yield from flattened((*request.success, *request.failure))
 
 
 def _reads(operations: list[Request | Operation], revision: int) -> Iterator[str]:
     """Yield the transactions that read every key on which these operations depend."""
-    compares = [compare for one in operations if isinstance(one, Txn) for compare in one.compares]
-    puts = [one for one in operations if isinstance(one, Put)]
+    compares = [compare for txn in operations if isinstance(txn, Txn) for compare in txn.compares]
+    puts = [operation for operation in operations if isinstance(operation, Put)]
     # If a range has more keys left than were put, one of those that are listed shows that it was not deleted.
     limit = f"--keys-only --limit={len(puts) + 1}"
-    gets = [_get(limit, one.key, one.end) for one in operations if isinstance(one, Delete)]
+    gets = [_get(limit, operation.key, operation.end) for operation in operations if isinstance(operation, Delete)]
     # The last answer about a key counts, so those that include its lease come last.
-    gets += [_get(WITH_LEASES, one.key, one.end) for one in compares if one.target != VALUE]
-    gets += [_get(WITH_LEASES, one.key, b"") for one in puts if one.keeps_value or one.keeps_lease]
-    gets = [one for one in dict.fromkeys(gets) if one]
+    gets += [_get(WITH_LEASES, compare.key, compare.end) for compare in compares if compare.target != VALUE]
+    gets += [_get(WITH_LEASES, put.key, b"") for put in puts if put.keeps_value or put.keeps_lease]
+    gets = [get for get in dict.fromkeys(gets) if get]
     for at in range(0, len(gets), _OPERATIONS):
         yield "\t".join(gets[at : at + _OPERATIONS])
     # Values can be large, so each has a transaction of its own.
-    values = (_get(f"--rev={revision}", one.key, one.end) for one in compares if one.target == VALUE)
+    values = (_get(f"--rev={revision}", compare.key, compare.end) for compare in compares if compare.target == VALUE)
     yield from filter(None, dict.fromkeys(values))
 
 
@@ -199,5 +199,5 @@ def _get(options: str, key: bytes, end: bytes) -> str:
     """Return a read in a transaction; empty if it cannot match. etcd refuses to read the empty key, and has none."""
     if not key and not end:
         return ""
-    quoted = ("".join(f"\\x{byte:02x}" for byte in one) for one in (key or b"\0", end) if one)
-    return f"get {options} -- " + " ".join(f'"{one}"' for one in quoted)
+    quoted = ("".join(f"\\x{byte:02x}" for byte in bound) for bound in (key or b"\0", end) if bound)
+    return f"get {options} -- " + " ".join(f'"{bound}"' for bound in quoted)

@@ -207,8 +207,8 @@ def possible_writes(request: Request | Operation) -> Iterator[Put | Delete]:
     elif isinstance(request, Revoke):
         yield Delete(b"", b"\0")
     elif isinstance(request, Txn):
-        for one in (*request.success, *request.failure):
-            yield from possible_writes(one)
+        for operation in (*request.success, *request.failure):
+            yield from possible_writes(operation)
 
 
 def is_write(request: Request) -> bool:
@@ -239,8 +239,8 @@ def _put(data: bytes) -> Put:
 
 
 def _delete(data: bytes) -> Delete:
-    found = parse(data)
-    return Delete(found.bytes(1), found.bytes(2), bool(found.number(3)))
+    message = parse(data)
+    return Delete(message.bytes(1), message.bytes(2), bool(message.number(3)))
 
 
 _MAX_DEPTH = 200
@@ -252,9 +252,9 @@ def _txn(data: bytes, depth: int = 0) -> Txn:
         raise DataError(f"expected at most {_MAX_DEPTH} levels of nested transactions, found more")
     txn = parse(data)
     return Txn(
-        tuple(_compare(parse(one)) for one in txn.repeated.get(1, ())),
-        tuple(_operation(parse(one), depth) for one in txn.repeated.get(2, ())),
-        tuple(_operation(parse(one), depth) for one in txn.repeated.get(3, ())),
+        tuple(_compare(parse(compare)) for compare in txn.repeated.get(1, ())),
+        tuple(_operation(parse(operation), depth) for operation in txn.repeated.get(2, ())),
+        tuple(_operation(parse(operation), depth) for operation in txn.repeated.get(3, ())),
     )
 
 
@@ -262,22 +262,24 @@ _NUMBER_FIELDS = {0: 4, 1: 5, 2: 6, 4: 8}
 """For each target of a comparison, the field with the number to compare with."""
 
 
-def _compare(one: Message) -> Compare:
-    target = one.number(2)
-    number = signed(one.number(_NUMBER_FIELDS[target])) if target in _NUMBER_FIELDS else 0
-    has_operand = _NUMBER_FIELDS[target] in one.numbers if target in _NUMBER_FIELDS else 7 in one.repeated
-    return Compare(one.bytes(3), one.bytes(64), target, one.number(1), number, one.bytes(7), has_operand)
+def _compare(message: Message) -> Compare:
+    target = message.number(2)
+    number = signed(message.number(_NUMBER_FIELDS[target])) if target in _NUMBER_FIELDS else 0
+    has_operand = _NUMBER_FIELDS[target] in message.numbers if target in _NUMBER_FIELDS else 7 in message.repeated
+    return Compare(
+        message.bytes(3), message.bytes(64), target, message.number(1), number, message.bytes(7), has_operand
+    )
 
 
-def _operation(one: Message, depth: int) -> Operation:
-    fields = one.repeated
+def _operation(message: Message, depth: int) -> Operation:
+    fields = message.repeated
     if 2 in fields:
-        return _put(one.bytes(2))
+        return _put(message.bytes(2))
     if 3 in fields:
-        return _delete(one.bytes(3))
+        return _delete(message.bytes(3))
     if 4 in fields:
-        return _txn(one.bytes(4), depth + 1)
+        return _txn(message.bytes(4), depth + 1)
     if 1 in fields:
-        read = parse(one.bytes(1))
+        read = parse(message.bytes(1))
         return Range(signed(read.number(4)), read.bytes(1), read.bytes(2))
     raise DataError(f"expected a read, a write or a deletion in a transaction, found the fields {sorted(fields)}")

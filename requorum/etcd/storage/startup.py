@@ -80,4 +80,4 @@ class Startup:
 
     def _numbers(self, pattern: Pattern[str]) -> list[tuple[int, int]]:
         """Return the two numbers in each matching name, in ascending order."""
-        return sorted((int(found[1], 16), int(found[2], 16)) for found in map(pattern.fullmatch, self.files) if found)
+        return sorted((int(match[1], 16), int(match[2], 16)) for match in map(pattern.fullmatch, self.files) if match)

@@ -100,9 +100,9 @@ class RecordCheck:
             size = len(record)
             version = 0
             end = record[1] + 2 if size > 1 and record[0] == 0x0A and 0 < record[1] < 0x80 else size
-            if found := _after_key(record, end):  # the usual layout, which is not parsed
-                modified, stored, length = found.groups()
-                rest = found.end() + numbers[length]
+            if match := _after_key(record, end):  # the usual layout, which is not parsed
+                modified, stored, length = match.groups()
+                rest = match.end() + numbers[length]
                 if modified == encoded and (rest == size or _is_lease(record, min(rest, size))):
                     key, version = record[2:end], numbers[stored]
             if is_deletion or not version:
@@ -143,14 +143,14 @@ class RecordCheck:
         self._encoded = encoded
         self._room, self._position = room, (last, last_sub)
 
-    def _check_jump(self, page: int, last: tuple[int, int], found: tuple[int, int]) -> None:
-        if found <= last or found[0] >> 63:
+    def _check_jump(self, page: int, last: tuple[int, int], position: tuple[int, int]) -> None:
+        if position <= last or position[0] >> 63:
             raise DataError(f"the revisions in page {page} are out of order")
-        if found > (self._compacted + 1, 0):
+        if position > (self._compacted + 1, 0):
             self.begins_late |= self._compacted == 1 and not last[0]
             if not self.begins_late:
                 after = max(last[0], self._compacted)
-                raise BrokenHistoryError(f"records are missing between revisions {after} and {found[0]}")
+                raise BrokenHistoryError(f"records are missing between revisions {after} and {position[0]}")
 
 
 def _out_of_sequence(revision: int, page: int) -> BrokenHistoryError:
@@ -159,9 +159,9 @@ def _out_of_sequence(revision: int, page: int) -> BrokenHistoryError:
 
 def _parse_record(record: bytes, revision: int, *, is_deletion: bool) -> tuple[bytes, int]:
     """Return the key and the version of a record in any layout. A deletion has only a key."""
-    found = parse(record)
-    key, stored, version = found.bytes(1), found.number(3), found.number(4)
-    if not key or 0 in found.numbers or stored != revision * (not is_deletion) or bool(version) == is_deletion:
+    fields = parse(record)
+    key, stored, version = fields.bytes(1), fields.number(3), fields.number(4)
+    if not key or 0 in fields.numbers or stored != revision * (not is_deletion) or bool(version) == is_deletion:
         raise DataError(f"expected the record of revision {revision}, found one with mod_revision {stored}")
     return key, version
 

@@ -128,18 +128,23 @@ def read_timeline(
 
 def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], int]:
     """Return a test for whether any entry compares the value of a key, and the number of entries."""
-    found: set[KeyRange] = set()
+    compared: set[KeyRange] = set()
     count = 0
     with progress.task("Decode the WAL", unit="entries") as task:
         for entry in entries:
             count += 1
             task.advance(1)
             try:
-                found.update(() if entry.type else compared_ranges([read_request(entry.data)]))
+                compared.update(() if entry.type else compared_ranges([read_request(entry.data)]))
             except DataError as error:
                 raise DataError(f"WAL entry {entry.index}: {error}") from None
-    keys, ranges = {one.key for one in found if not one.end}, [one for one in found if one.end]
-    return (lambda key: key in keys or any(key in one for one in ranges)) if ranges else keys.__contains__, count
+    keys, ranges = (
+        {key_range.key for key_range in compared if not key_range.end},
+        [key_range for key_range in compared if key_range.end],
+    )
+    return (
+        lambda key: key in keys or any(key in key_range for key_range in ranges)
+    ) if ranges else keys.__contains__, count
 
 
 @dataclass
@@ -196,7 +201,7 @@ class _Recorder(Keyspace):
             self._links.pop(name, None)
             if name in self._terminating:
                 self._terminating.remove(name)
-                self.terminations = [one for one in self.terminations if one.key != name]
+                self.terminations = [termination for termination in self.terminations if termination.key != name]
         super().load_record(revision, name, key, value)
 
     def _end_loaded_revision(self) -> None:
@@ -238,22 +243,22 @@ class _Recorder(Keyspace):
             self._dropped_links.append(Links.unpack(packed))
 
     def _note_value(self, name: bytes, key: Key, value: bytes) -> None:
-        found, is_terminating = read_metadata(value)
-        if found:
-            self._links[name] = found.pack()
+        own_links, is_terminating = read_metadata(value)
+        if own_links:
+            self._links[name] = own_links.pack()
             if not is_terminating:
-                self._gone.discard(found.uid)
+                self._gone.discard(own_links.uid)
         else:
             self._links.pop(name, None)
         if is_terminating and name not in self._terminating:
-            links = (found,) if found else ()
+            links = (own_links,) if own_links else ()
             self._terminating.add(name)
             self.terminations.append(Termination(key.changed, name, key.created, links, self._note_gone(links)))
 
     def _note_gone(self, links: tuple[Links, ...]) -> tuple[bytes, ...]:
         """Remember these objects as gone, and return those of their owners that went before them."""
-        causes = tuple(owner for one in links for owner in one.owners if owner in self._gone)
-        self._gone.update(one.uid for one in links)
+        causes = tuple(owner for object_links in links for owner in object_links.owners if owner in self._gone)
+        self._gone.update(object_links.uid for object_links in links)
         return causes
 
 
@@ -264,8 +269,8 @@ class _PackedKeys(MutableMapping[bytes, Key]):
         self._packed: dict[bytes, int] = {}
 
     def __getitem__(self, name: bytes) -> Key:
-        one = self._packed[name]
-        return Key(one & _WORD, one >> 64 & _WORD, one >> 128 & _WORD, one >> 192)
+        packed = self._packed[name]
+        return Key(packed & _WORD, packed >> 64 & _WORD, packed >> 128 & _WORD, packed >> 192)
 
     def __setitem__(self, name: bytes, key: Key) -> None:
         self._packed[name] = key.created | key.changed << 64 | key.version << 128 | key.lease << 192

@@ -110,7 +110,7 @@ class Trace:
         if is_plausible and not (changes and (self._stretch.needs_no_base or self._is_covered(changes, matched))):
             return True
         # A forced start discards the entries above the commit index, even if the database has applied them.
-        return any(one.forced and index < one.index <= matched for one in self._stretch.changes)
+        return any(change.forced and index < change.index <= matched for change in self._stretch.changes)
 
     def _is_skipped(self, data: bytes, index: int, revision: int, changes: list[_Change], *, is_match: bool) -> bool:
         """Handle a usual request without decoding it, and return whether that was possible."""
@@ -147,8 +147,11 @@ class Trace:
     def _certain_puts(self, request: Request) -> list[Put]:
         """Return the puts of a request that has no condition, and no operation that could fail."""
         operations = request.success if isinstance(request, Txn) and not request.compares else (request,)
-        puts = [one for one in operations if isinstance(one, Put)]
-        if any(isinstance(one, Txn) or (isinstance(one, Range) and one.revision) for one in operations):
+        puts = [operation for operation in operations if isinstance(operation, Put)]
+        if any(
+            isinstance(operation, Txn) or (isinstance(operation, Range) and operation.revision)
+            for operation in operations
+        ):
             return []
         for put in puts:
             has_lease = not put.lease or (put.lease in self._leases and put.lease not in self._changed_leases)
@@ -164,10 +167,10 @@ class Trace:
         elif isinstance(request, Auth):
             self._has_auth |= request.what == "auth disable"
         elif self._db.compact_revision:
-            for one in possible_writes(request):
-                self._seen[hash(one.key) & _SLOTS] = 1
-                if isinstance(one, Delete) and one.end and len(self._ranges) < _MAX_RANGES:
-                    self._ranges.add(KeyRange(one.key, one.end))
+            for write in possible_writes(request):
+                self._seen[hash(write.key) & _SLOTS] = 1
+                if isinstance(write, Delete) and write.end and len(self._ranges) < _MAX_RANGES:
+                    self._ranges.add(KeyRange(write.key, write.end))
 
     def _may_change_later(self, key: bytes, request: Request) -> bool:
         """Return whether a key that a request puts may have been changed or deleted since."""
@@ -176,8 +179,8 @@ class Trace:
             self._note(read_request(next(self._stretch.between(index, index).requests_backwards())))
         if self._seen[hash(key) & _SLOTS] or len(self._ranges) == _MAX_RANGES:
             return True
-        has_deletion = any(isinstance(one, Delete) for one in possible_writes(request))
-        return has_deletion or any(key in one for one in self._ranges)
+        has_deletion = any(isinstance(write, Delete) for write in possible_writes(request))
+        return has_deletion or any(key in key_range for key_range in self._ranges)
 
     def _is_covered(self, unexplained: list[_Change], before: int) -> bool:
         """Return whether the entries cover a revision that none of them explains.
@@ -200,7 +203,7 @@ class Trace:
                     return True
                 # Clients often repeat a write in vain if it is only meant to create a key, or during an alarm.
                 compares = request.compares if isinstance(request, Txn) else ()
-                is_update = all(one.target == 2 and not one.result and one.number for one in compares)
+                is_update = all(compare.target == 2 and not compare.result and compare.number for compare in compares)
                 if is_update and (compares or not self._has_alarm) and put and not self._seen[hash(put) & _SLOTS]:
                     witnesses.add(put)
                 _, changes = next(older, _NO_REVISION)
@@ -238,11 +241,11 @@ def _find_long(data: bytes, put: bytes, begin: int) -> int:
 
 def _can_write(request: Request, changes: list[_Change]) -> bool:
     writes = list(possible_writes(request))
-    ranges = [KeyRange(one.key, one.end) for one in writes if isinstance(one, Delete)]
+    ranges = [KeyRange(write.key, write.end) for write in writes if isinstance(write, Delete)]
     puts = {
-        (one.key, None if one.keeps_value else one.value, None if one.keeps_lease else one.lease)
-        for one in writes
-        if isinstance(one, Put)
+        (write.key, None if write.keeps_value else write.value, None if write.keeps_lease else write.lease)
+        for write in writes
+        if isinstance(write, Put)
     }
     for key, put in changes:
         if put:
@@ -258,7 +261,7 @@ def _can_write(request: Request, changes: list[_Change]) -> bool:
 def _encode_put(key: bytes, value: bytes, lease: int) -> bytes:
     """Return a put as etcd encodes it inside a request, from its length on."""
     fields: tuple[bytes | int, ...] = (key, value, lease % (1 << 64))
-    put = b"".join(encode_field(tag, one) for tag, one in enumerate(fields, 1) if one)
+    put = b"".join(encode_field(tag, content) for tag, content in enumerate(fields, 1) if content)
     return as_varint(len(put)) + put
 
 

@@ -141,8 +141,8 @@ def _written_keys(request: Request | Operation) -> Iterable[str]:
         else:
             yield f"{key_text(request.key)} to {key_text(request.end) if request.end != NO_END else 'the last key'}"
     elif isinstance(request, Txn):
-        for one in (*request.success, *request.failure):
-            yield from _written_keys(one)
+        for operation in (*request.success, *request.failure):
+            yield from _written_keys(operation)
     elif isinstance(request, V2) and not request.path.startswith("/0/"):
         yield f"{request.path} (v2)"
 

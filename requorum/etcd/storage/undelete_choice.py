@@ -33,7 +33,7 @@ class Choice:
     @property
     def length(self) -> int:
         options = (" --undelete ", self.prefixes), (" --undelete-namespace ", self.namespaces)
-        return sum(len(option) + len(one) for option, values in options for one in values)
+        return sum(len(option) + len(argument) for option, values in options for argument in values)
 
     def adding(self, prefixes: Iterable[bytes], namespaces: Iterable[bytes] = ()) -> Choice:
         return Choice(
@@ -43,11 +43,11 @@ class Choice:
 
 def choose(group: DeletionGroup, others: Sequence[DeletionGroup] = ()) -> Choice:
     """Return the narrowest choice of a tolerable length that has the keys of all these groups."""
-    choice = Choice((), frozenset(), min(one.before for one in (group, *others)))
+    choice = Choice((), frozenset(), min(chosen.before for chosen in (group, *others)))
     if not group.container and not group.dependents and not group.recreated and not others:
         return choice.adding([group.common_prefix])
     # `history --prefix` must not narrow a cascade. Without their owners, the dependents would be deleted again.
-    events = [event for one in (group, *others) for event in (*one.roots, *one.dependents)]
+    events = [event for chosen in (group, *others) for event in (*chosen.roots, *chosen.dependents)]
     keys = [event.keys[0] for event in events if len(event.keys) == 1 and event.created <= choice.revision]
     resources = set(map(resource_of, keys))
     prefixes = [common_prefix(event.keys) for event in events if len(event.keys) > 1]
@@ -68,7 +68,7 @@ def choose(group: DeletionGroup, others: Sequence[DeletionGroup] = ()) -> Choice
         choice.adding(_merged(cluster_scoped, resource_of), filter(None, map(namespace_of, rest))),
         choice.adding(_merged(rest, resource_of)),
     )
-    return min(widening, key=lambda one: max(one.length, LENGTH))
+    return min(widening, key=lambda candidate: max(candidate.length, LENGTH))
 
 
 def _merged(keys: Iterable[bytes], part_of: Callable[[bytes], bytes]) -> list[bytes]:
@@ -81,6 +81,10 @@ def _merged(keys: Iterable[bytes], part_of: Callable[[bytes], bytes]) -> list[by
 def find_strangers(choice: Choice, group: DeletionGroup, timeline: Timeline) -> list[bytes]:
     """Return the keys that existed before a cascade and were deleted separately, but that its choice matches too."""
     own = {key for event in (*group.roots, *group.dependents, *group.recreated) for key in event.keys}
-    later = (one for one in timeline.deletions if one.created <= choice.revision < one.revision and not one.by_lease)
-    keys = (key for one in later if not is_controlled_pod(one) for key in one.keys)
+    later = (
+        deletion
+        for deletion in timeline.deletions
+        if deletion.created <= choice.revision < deletion.revision and not deletion.by_lease
+    )
+    keys = (key for deletion in later if not is_controlled_pod(deletion) for key in deletion.keys)
     return list(dict.fromkeys(key for key in keys if key not in own and key in choice))

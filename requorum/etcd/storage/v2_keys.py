@@ -66,24 +66,24 @@ class V2Keys:
 
         For missing keys, see `missing_in`.
         """
-        found = [
+        regressions = [
             f"{path}: {_describe_node(later.nodes[path])}, previously {_describe_node(node)}"
             for path, node in self.nodes.items()
             if path in later.nodes and later.nodes[path] != node and later.nodes[path].modified <= node.modified
         ]
-        found += [
+        regressions += [
             f"{path}: {_describe_node(node)}, previously missing"
             for path, node in later.nodes.items()
             if path not in self.nodes and node.modified <= self.newest and not self._expires(path)
         ]
-        return found
+        return regressions
 
     def missing_in(self, later: V2Keys) -> list[str]:
         """Return the keys that a later listing lacks. They were either deleted or lost."""
         return [path for path in self.nodes if path not in later.nodes and not later._expires(path)]
 
     def _expires(self, path: str) -> bool:
-        return any(path == one or path.startswith(f"{one}/") for one in self.expiring)
+        return any(path == expiring or path.startswith(f"{expiring}/") for expiring in self.expiring)
 
 
 def parse(output: str) -> V2Keys:
@@ -103,13 +103,13 @@ def parse(output: str) -> V2Keys:
 
 
 def _collect(listed: Iterable[Mapping[str, object]], into: dict[str, Node], expiring: set[str]) -> None:
-    for one in listed:
-        if one.get("ttl") or one.get("expiration"):
-            expiring.add(str(one["key"]))
+    for node in listed:
+        if node.get("ttl") or node.get("expiration"):
+            expiring.add(str(node["key"]))
             continue
-        is_dir = bool(one.get("dir"))
-        into[str(one["key"])] = Node(None if is_dir else str(one["value"]), int(str(one["modifiedIndex"])))
-        below = one.get("nodes")
+        is_dir = bool(node.get("dir"))
+        into[str(node["key"])] = Node(None if is_dir else str(node["value"]), int(str(node["modifiedIndex"])))
+        below = node.get("nodes")
         if isinstance(below, list):
             _collect(below, into, expiring)
 
@@ -129,52 +129,52 @@ def diff_with_running(kept: V2Keys, before: V2Keys, after: V2Keys) -> list[str]:
     Changes that clients made in between may or may not be in the backup.
     """
     unchanged = {path for path, node in before.nodes.items() if after.nodes.get(path) == node}
-    found = [
+    differences = [
         f"{path}: {_describe_value(kept.values, path)}, expected {_describe_node(before.nodes[path])}"
         for path in sorted(unchanged)
         if path not in kept.nodes or kept.nodes[path].value != before.nodes[path].value
     ]
     if before.last == after.first:
         unknown = kept.nodes.keys() - before.nodes.keys() - after.nodes.keys()
-        found += [f"{path}: in the backup, but never in the store" for path in sorted(unknown)]
-    return found
+        differences += [f"{path}: in the backup, but never in the store" for path in sorted(unknown)]
+    return differences
 
 
-def diff_members(one: V2Keys, other: V2Keys) -> list[str]:
+def diff_members(listing: V2Keys, other: V2Keys) -> list[str]:
     """Return how two members of one cluster differ. Either may be ahead.
 
     If a write happened during the listings, they have no order. Then only keys with the same index in both are
     compared.
     """
-    if one.first == one.last == other.first == other.last:
-        return diff_nodes(other, one)
-    if one.last <= other.first:
-        return one.regressions_in(other)
-    if other.last <= one.first:
-        return other.regressions_in(one)
-    both = one.nodes.keys() & other.nodes.keys()
+    if listing.first == listing.last == other.first == other.last:
+        return diff_nodes(other, listing)
+    if listing.last <= other.first:
+        return listing.regressions_in(other)
+    if other.last <= listing.first:
+        return other.regressions_in(listing)
+    both = listing.nodes.keys() & other.nodes.keys()
     return [
-        f"{path}: {_describe_node(other.nodes[path])}, expected {_describe_node(one.nodes[path])}"
+        f"{path}: {_describe_node(other.nodes[path])}, expected {_describe_node(listing.nodes[path])}"
         for path in sorted(both)
-        if one.nodes[path].modified == other.nodes[path].modified and one.nodes[path] != other.nodes[path]
+        if listing.nodes[path].modified == other.nodes[path].modified and listing.nodes[path] != other.nodes[path]
     ]
 
 
 def diff_nodes(held: V2Keys, expected: V2Keys) -> list[str]:
     """Return how two listings at the same index differ, ignoring keys that expire in either."""
-    found = [f"{path}: missing" for path in expected.missing_in(held)]
-    found += [f"{path}: unexpected" for path in held.missing_in(expected)]
-    return found + [
+    differences = [f"{path}: missing" for path in expected.missing_in(held)]
+    differences += [f"{path}: unexpected" for path in held.missing_in(expected)]
+    return differences + [
         f"{path}: {_describe_node(node)}, expected {_describe_node(expected.nodes[path])}"
         for path, node in held.nodes.items()
         if expected.nodes.get(path, node) != node
     ]
 
 
-def first_differences(found: list[str]) -> list[str]:
+def first_differences(differences: list[str]) -> list[str]:
     """Return the first few differences, followed by the number of the others."""
-    more = len(found) - SHOWN
-    return found[:SHOWN] + ([f"and {more} more"] if more > 0 else [])
+    more = len(differences) - SHOWN
+    return differences[:SHOWN] + ([f"and {more} more"] if more > 0 else [])
 
 
 def _describe_node(node: Node) -> str:

@@ -33,7 +33,7 @@ class _KeySet:
             self.keys.add(key)
 
     def __contains__(self, key: bytes) -> bool:
-        return key in self.keys or any(key in one for one in self.ranges)
+        return key in self.keys or any(key in key_range for key_range in self.ranges)
 
 
 @dataclass
@@ -77,17 +77,17 @@ class RecordingKeyspace(Keyspace):
     def _note_names(self, entries: Iterable[Entry]) -> bool:
         """Note the keys, values and leases on which the entries depend. Return whether there are any."""
         valued = _KeySet()
-        for one in flattened(read_request(entry.data) for entry in entries if not entry.type):
-            if isinstance(one, Put | Revoke) and one.lease:
-                self._named_leases.add(one.lease)
-            if isinstance(one, Put):
-                self._named.add(one.key)
-                if one.keeps_value:
-                    valued.add(one.key)
-            elif isinstance(one, Delete):
-                self._named.add(one.key, one.end)
-            elif isinstance(one, Txn):
-                for compare in one.compares:
+        for operation in flattened(read_request(entry.data) for entry in entries if not entry.type):
+            if isinstance(operation, Put | Revoke) and operation.lease:
+                self._named_leases.add(operation.lease)
+            if isinstance(operation, Put):
+                self._named.add(operation.key)
+                if operation.keeps_value:
+                    valued.add(operation.key)
+            elif isinstance(operation, Delete):
+                self._named.add(operation.key, operation.end)
+            elif isinstance(operation, Txn):
+                for compare in operation.compares:
                     self._named.add(compare.key, compare.end)
                     if compare.target == VALUE:
                         valued.add(compare.key, compare.end)

@@ -34,7 +34,7 @@ def read_releases(entries: Iterable[Entry]) -> tuple[Version, Version]:
 
 def read_snapshot_version(content: bytes) -> str:
     """Return the cluster's version in the v2 store of a Raft snapshot; empty if there is none."""
-    return found[1].decode() if (found := _IN_V2_STORE.search(content)) else ""
+    return match[1].decode() if (match := _IN_V2_STORE.search(content)) else ""
 
 
 def _set_by(request: Message) -> Version:

@@ -39,7 +39,7 @@ def find_differences(source: ComposeSource, created: Created, texts: Mapping[str
 def existing_mounts(source: ComposeSource, created: Created) -> list[tuple[str, str]]:
     """Return the mounts of a container that are on the host, as pairs of host path and container path."""
     # Docker lists a volume at its mount point, even if the data is elsewhere.
-    volumes = {(one.volume, one.target): one.source for one in source.rendered.mounts if one.volume}
+    volumes = {(mount.volume, mount.target): mount.source for mount in source.rendered.mounts if mount.volume}
     names = dict(created.volume_names)
     mounts = ((volumes.get((names.get(to, ""), to), posixpath.normpath(path)), to) for path, to in created.mounts)
     return [pair for pair in mounts if pair[0]]
@@ -61,7 +61,7 @@ def _settings(now: Start, later: Start) -> Iterator[Difference]:
         old, new = before.get(name, ""), after.get(name, "")
         # A repair changes these, or asks the operator to. A value that is written out is then meant to apply.
         is_repaired = name.endswith("-urls") or name == "quota-backend-bytes"
-        is_written_out = bool(new) and all(len(one.trail) == 1 for one in value.text)
+        is_written_out = bool(new) and all(len(char.trail) == 1 for char in value.text)
         if old == new or name in _IGNORED or (is_repaired and is_written_out):
             continue
         if name in HARMLESS_SETTINGS:
@@ -73,11 +73,11 @@ def _settings(now: Start, later: Start) -> Iterator[Difference]:
 def _variables(now: Start, later: Start, declared: Mapping[str, str]) -> Iterator[Difference]:
     """Yield the other variables that differ, without their values. One that feeds a setting counts as that setting."""
     before, after = now.command.environment, later.command.environment
-    in_settings = {one.trail[-1] for value in later.settings.values() for one in value.text if one.trail}
+    in_settings = {char.trail[-1] for value in later.settings.values() for char in value.text if char.trail}
     for key in {**before, **after}:
-        old, new = (found[key].text if key in found else () for found in (before, after))
+        old, new = (environment[key].text if key in environment else () for environment in (before, after))
         is_setting = setting_of(key) in {*now.variables, *later.variables}
-        is_setting |= any(one.trail[-1] in in_settings for one in new if one.trail)
+        is_setting |= any(char.trail[-1] in in_settings for char in new if char.trail)
         # Docker adds the image's variables, and the proxies of its own configuration.
         is_added = key not in declared and (not old or key.lower().endswith("_proxy"))
         if plain(old) != plain(new) and not is_setting and not is_added:
@@ -89,7 +89,7 @@ def _describe(what: str, old: str, new: str) -> str:
 
 
 def _ports(ports: tuple[Port, ...]) -> str:
-    return ", ".join(sorted({f"{one.address or '0.0.0.0'}:{one.published}:{one.target}" for one in ports}))
+    return ", ".join(sorted({f"{port.address or '0.0.0.0'}:{port.published}:{port.target}" for port in ports}))
 
 
 def _hosts(hosts: tuple[tuple[str, str], ...]) -> str:

@@ -58,7 +58,7 @@ class Document:
         """Return the text of a scalar, traced through its quotes and folded lines; nothing for any other node."""
         if not isinstance(node, yaml.ScalarNode):
             return ()
-        text, at, found = self.text, self._skip(_PROPERTIES, node.start_mark.index), []
+        text, at, chars = self.text, self._skip(_PROPERTIES, node.start_mark.index), []
         at = text.find("\n", at) + 1 if node.style in ("|", ">") else at + bool(node.style)
         gap = re.compile(r"(?:\s|\\\r?\n)*" if node.style == '"' else r"\s*")
         is_boolean = node.tag.endswith(":bool") and node.value.lower() in ("true", "false")
@@ -66,9 +66,9 @@ class Document:
             at = at if char.isspace() and text[at : at + 1].isspace() else self._skip(gap, at)
             escape = _ESCAPE.match(text, at) if node.style == '"' else None
             end = escape.end() if escape else at + 1 + (node.style == char == "'")
-            found.append(Char(char, (Span(self.path, at, end),)))
+            chars.append(Char(char, (Span(self.path, at, end),)))
             at = end
-        return tuple(found) or (Char("", (Span(self.path, at, at),)),)
+        return tuple(chars) or (Char("", (Span(self.path, at, at),)),)
 
     def slot_after(self, node: yaml.Node, parent: yaml.CollectionNode, entry: str) -> Slot:
         """Return the place for a new entry of a list or a mapping, after the one whose value is the scalar `node`."""
@@ -93,8 +93,8 @@ class Document:
         return Slot(Span(self.path, first.index, first.index), entry + gap)
 
     def _skip(self, pattern: re.Pattern[str], at: int) -> int:
-        found = pattern.match(self.text, at)
-        return found.end() if found else at
+        match = pattern.match(self.text, at)
+        return match.end() if match else at
 
 
 @lru_cache(maxsize=32)
@@ -103,14 +103,16 @@ def parse(path: str, text: str) -> Document:
     try:
         return Document(path, text, bounded_yaml.compose_config(text, _Loader))
     except bounded_yaml.NO_YAML as error:
-        line, found = bounded_yaml.locate_error(text, error)
-        raise ConfigError(f"{path}, line {line}: expected one document of valid YAML, found {found}.") from None
+        line, fault = bounded_yaml.locate_error(text, error)
+        raise ConfigError(f"{path}, line {line}: expected one document of valid YAML, found {fault}.") from None
 
 
 def entries(node: yaml.Node | None) -> dict[str, yaml.Node]:
     """Return the entries of a mapping, including those merged in with `<<`; none for any other node."""
     own = dict(named_values(node))
-    return {key: value for one in reversed(items(own.pop("<<", None))) for key, value in entries(one).items()} | own
+    return {
+        key: value for merged in reversed(items(own.pop("<<", None))) for key, value in entries(merged).items()
+    } | own
 
 
 def items(node: yaml.Node | None) -> list[yaml.Node]:

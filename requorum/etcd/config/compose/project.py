@@ -121,9 +121,11 @@ def parse_rendered(output: str, project: Project, volumes: Mapping[str, Volume])
 def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volume]) -> Rendered:
     service, name = whole["services"][project.service], f"{project.name}-{project.service}"
     mode, hosts = service.get("network_mode", "bridge"), service.get("extra_hosts") or ()
-    networks = [(whole.get("networks") or {}).get(one) or {} for one in service.get("networks") or ()]
+    networks = [(whole.get("networks") or {}).get(network) or {} for network in service.get("networks") or ()]
     entries = [f"{host}={address}" for host, address in hosts.items()] if isinstance(hosts, dict) else hosts
-    can_publish = mode != "host" and any(one.get("driver") not in ("macvlan", "ipvlan") for one in networks or [{}])
+    can_publish = mode != "host" and any(
+        network.get("driver") not in ("macvlan", "ipvlan") for network in networks or [{}]
+    )
     return Rendered(
         image=service.get("image") or name,
         container=service.get("container_name") or f"{name}-1",
@@ -134,9 +136,9 @@ def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volu
         mounts=tuple(_mounts(service, whole, volumes)),
         has_volumes_from=bool(service.get("volumes_from")),
         ports=tuple(
-            Port(one.get("host_ip", ""), int(one["published"]), int(one["target"]))
-            for one in service.get("ports") or ()
-            if can_publish and one.get("protocol", "tcp") == "tcp" and str(one.get("published")).isdecimal()
+            Port(port.get("host_ip", ""), int(port["published"]), int(port["target"]))
+            for port in service.get("ports") or ()
+            if can_publish and port.get("protocol", "tcp") == "tcp" and str(port.get("published")).isdecimal()
         ),
         is_isolated=mode != "host",
         hosts=tuple(sorted(parse_hosts(entries))),
@@ -147,22 +149,22 @@ def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volu
 
 
 def _mounts(service: dict[str, Any], whole: dict[str, Any], volumes: Mapping[str, Volume]) -> Iterator[Mount]:
-    for one in service.get("volumes") or ():
-        target = posixpath.normpath(one["target"])
-        if one["type"] == "bind":
-            yield Mount(target, posixpath.normpath(one["source"]))
-        elif one["type"] == "volume" and one.get("source"):
-            volume = whole["volumes"][one["source"]]
+    for mount in service.get("volumes") or ():
+        target = posixpath.normpath(mount["target"])
+        if mount["type"] == "bind":
+            yield Mount(target, posixpath.normpath(mount["source"]))
+        elif mount["type"] == "volume" and mount.get("source"):
+            volume = whole["volumes"][mount["source"]]
             source, exists = volumes.get(volume["name"], Volume(""))
             if not exists:  # The options in the file count only when Compose creates the volume.
                 source = directory_of(source, volume.get("driver", "local"), volume.get("driver_opts") or {})
-            subpath = (one.get("volume") or {}).get("subpath", "")
+            subpath = (mount.get("volume") or {}).get("subpath", "")
             yield Mount(target, source and posixpath.normpath(f"{source}/{subpath}"), volume["name"])
         else:
-            yield Mount(target, is_anonymous=one["type"] == "volume")
-    for one in service.get("tmpfs") or ():
-        yield Mount(one.partition(":")[0])
+            yield Mount(target, is_anonymous=mount["type"] == "volume")
+    for mount in service.get("tmpfs") or ():
+        yield Mount(mount.partition(":")[0])
     for kind, directory in (("secrets", "/run/secrets"), ("configs", "/")):
-        for one in service.get(kind) or ():
-            target = posixpath.join(directory, one.get("target") or one["source"])
-            yield Mount(target, whole[kind][one["source"]].get("file", ""))
+        for mount in service.get(kind) or ():
+            target = posixpath.join(directory, mount.get("target") or mount["source"])
+            yield Mount(target, whole[kind][mount["source"]].get("file", ""))

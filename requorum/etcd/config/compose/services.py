@@ -86,7 +86,7 @@ class Services:
 
     def environment(self) -> dict[str, Value]:
         """Return the variables of etcd's service, and add the places for a new one to `files.slots`."""
-        name, found = self._project.service, dict[str, Value]()
+        name, environment = self._project.service, dict[str, Value]()
         for scope, node in self._definitions(name):
             own = entries(node).get("environment")
             if isinstance(own, yaml.MappingNode):
@@ -100,14 +100,14 @@ class Services:
             text = self.files.load(path, scope.text(reference), optional=is_optional) or ""
             gap = "" if text.endswith("\n") else newline_of(text)
             slot = Slot(Span(path, len(text), len(text)), gap + "{variable}={value}" + newline_of(text))
-            variables = scope.variables.over({key: one.text for key, one in found.items()})
+            variables = scope.variables.over({key: variable.text for key, variable in environment.items()})
             read = variables.read(path, text, is_raw=plain(scope.text(options.get("format"))) == "raw")
-            found |= {key: Value(value, slot) for key, value in read.items()}
-        return {key: value for key, value in {**found, **self._environment(name)}.items() if value is not None}
+            environment |= {key: Value(value, slot) for key, value in read.items()}
+        return {key: value for key, value in {**environment, **self._environment(name)}.items() if value is not None}
 
     def rest(self) -> list[object]:
         """Return a value that stands for the whole project, except for the command and the variables of etcd's service."""
-        found: list[object] = [
+        contents: list[object] = [
             scope.content(node)
             for scope in self._scopes
             for key, node in entries(scope.file.root).items()
@@ -116,11 +116,15 @@ class Services:
         for name in dict.fromkeys(name for scope in self._scopes for name in scope.services):
             left_out = _START_KEYS if name == self._project.service else ()
             for scope, node in self._definitions(name):
-                found.append({key: scope.content(one) for key, one in entries(node).items() if key not in left_out})
+                contents.append(
+                    {key: scope.content(child) for key, child in entries(node).items() if key not in left_out}
+                )
             if not left_out:  # The environment files of another service are read only if etcd shares them.
-                found.append({key: one and plain(one.text) for key, one in self._environment(name).items()})
-                found += [self.files.texts.get(scope.path(node)) for scope, node, _ in self._env_files(name)]
-        return found
+                contents.append(
+                    {key: variable and plain(variable.text) for key, variable in self._environment(name).items()}
+                )
+                contents += [self.files.texts.get(scope.path(node)) for scope, node, _ in self._env_files(name)]
+        return contents
 
     def _load(self, paths: Sequence[str], folder: str, env_files: Sequence[str], outer: Variables) -> Iterator[_Scope]:
         """Yield the files of a project in the order in which they are merged, each after those that it includes."""
@@ -131,8 +135,8 @@ class Services:
             scope = _Scope(self._document(path), folder, outer.over(own))
             for item in items(entries(scope.file.root).get("include")):
                 options = entries(item) or {"path": item}
-                named = {key: [scope.path(one) for one in items(node)] for key, node in options.items()}
-                if included := [one for one in named.get("path", ()) if one not in self.files.used]:
+                named = {key: [scope.path(reference) for reference in items(node)] for key, node in options.items()}
+                if included := [file for file in named.get("path", ()) if file not in self.files.used]:
                     directory = named.get("project_directory") or [posixpath.dirname(included[0])]
                     yield from self._load(included, directory[0], named.get("env_file", ()), scope.variables)
             yield scope
@@ -142,28 +146,28 @@ class Services:
 
     def _definitions(self, service: str) -> list[tuple[_Scope, yaml.Node]]:
         """Return the mappings that define a service, in the order in which they are merged."""
-        found: dict[tuple[str, str], tuple[_Scope, yaml.Node]] = {}
+        definitions: dict[tuple[str, str], tuple[_Scope, yaml.Node]] = {}
         for first in reversed(self._scopes):
             scope, name = first, service
-            while name in scope.services and (scope.file.path, name) not in found:
-                found[scope.file.path, name] = scope, scope.services[name]
+            while name in scope.services and (scope.file.path, name) not in definitions:
+                definitions[scope.file.path, name] = scope, scope.services[name]
                 base = entries(scope.services[name]).get("extends")
                 name = plain(scope.text(entries(base).get("service", base)))
                 if "file" in entries(base):
                     path = scope.path(entries(base)["file"])
                     scope = replace(scope, file=self._document(path), directory=posixpath.dirname(path))
-        return list(reversed(found.values()))
+        return list(reversed(definitions.values()))
 
     def _values(self, service: str, key: str) -> list[tuple[_Scope, yaml.Node]]:
         """Return the values of a service's key that count, in the order in which they are merged."""
-        found: list[tuple[_Scope, yaml.Node]] = []
+        values: list[tuple[_Scope, yaml.Node]] = []
         for scope, definition in self._definitions(service):
             node = entries(definition).get(key)
             if {definition.tag, node and node.tag} & {"!reset", "!override"}:
-                found.clear()
+                values.clear()
             if node is not None and node.tag != "!reset":
-                found.append((scope, node))
-        return found
+                values.append((scope, node))
+        return values
 
     def _env_files(self, service: str) -> list[tuple[_Scope, yaml.Node, dict[str, yaml.Node]]]:
         listed = [(scope, item) for scope, node in self._values(service, "env_file") for item in items(node)]
@@ -171,7 +175,7 @@ class Services:
 
     def _environment(self, service: str) -> dict[str, Value | None]:
         """Return a service's `environment`. A name alone takes the project's variable, and is None if that is not set."""
-        found: dict[str, Value | None] = {}
+        environment: dict[str, Value | None] = {}
         for scope, node in self._values(service, "environment"):
             inherited = {key: Value(text) for key, text in scope.variables.values.items()}
             if isinstance(node, yaml.SequenceNode):
@@ -179,14 +183,14 @@ class Services:
                     text = self._scalar(scope, item)
                     key, equals, _ = plain(text).partition("=")
                     slot = scope.file.slot_after(item, node, _like(item, node, "{variable}={value}"))
-                    found[key] = Value(traced.after(text, len(key) + 1), slot) if equals else inherited.get(key)
+                    environment[key] = Value(traced.after(text, len(key) + 1), slot) if equals else inherited.get(key)
             elif isinstance(node, yaml.MappingNode):
                 for key, item in entries(node).items():
                     value = Value(self._scalar(scope, item), scope.file.slot_after(item, node, _ENTRY))
-                    found[key] = inherited.get(key) if is_null(item) else value
+                    environment[key] = inherited.get(key) if is_null(item) else value
                     if item.tag == "!reset":
-                        del found[key]
-        return found
+                        del environment[key]
+        return environment
 
     def _scalar(self, scope: _Scope, node: yaml.Node) -> Traced:
         text = self.scalars[scope.file.place(node)] = scope.text(node)

@@ -83,9 +83,9 @@ class ComposeSource(ConfigSource):
     @property
     def volumes(self) -> tuple[tuple[str, str], ...]:
         """The mounts of the next container, as pairs of host path and container path."""
-        found = {to: path for path, to in self.mounts if self.rendered.has_volumes_from or _ANONYMOUS.search(path)}
-        found |= {one.target: one.source for one in self.rendered.mounts if not one.is_anonymous}
-        return tuple((source, target) for target, source in found.items() if source)
+        host_paths = {to: path for path, to in self.mounts if self.rendered.has_volumes_from or _ANONYMOUS.search(path)}
+        host_paths |= {mount.target: mount.source for mount in self.rendered.mounts if not mount.is_anonymous}
+        return tuple((source, target) for target, source in host_paths.items() if source)
 
     def as_read_by(self, version: str, dialect: Dialect) -> ComposeSource:
         """Return this source with the version. Compose has only one syntax."""
@@ -96,35 +96,35 @@ class ComposeSource(ConfigSource):
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the effective settings. Raises ConfigError, or its kinds MissingFileError and NotEtcdError."""
-        services, found = self._resolve(Files(texts))
-        settings = dict(self._settings(found, services))
-        used = tuple(dict.fromkeys((found.config_file or self.project.files[0], *found.files.used)))
-        forms = Counter(one.spelling.startswith("-") for one in settings.values())
+        services, start = self._resolve(Files(texts))
+        settings = dict(self._settings(start, services))
+        used = tuple(dict.fromkeys((start.config_file or self.project.files[0], *start.files.used)))
+        forms = Counter(setting.spelling.startswith("-") for setting in settings.values())
         source = replace(
             self,
             used=used,
-            absent=tuple(dict.fromkeys(found.files.absent)),
-            style="yaml" if found.config_file else "flag" if forms[True] > forms[False] else "variable",
+            absent=tuple(dict.fromkeys(start.files.absent)),
+            style="yaml" if start.config_file else "flag" if forms[True] > forms[False] else "variable",
         )
         launch = Launch(
-            plain(found.command.words[0]),
-            frozenset(found.flags),
+            plain(start.command.words[0]),
+            frozenset(start.flags),
             image=self.rendered.image,
             container=self.rendered.container,
             volumes=self.volumes,
-            config_file=found.config_file,
-            conflicts=found.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
+            config_file=start.config_file,
+            conflicts=start.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
             ports=self.rendered.ports,
             hosts=self.rendered.hosts,
             is_isolated=self.rendered.is_isolated,
         )
-        variables = {key: printable(plain(value.text)) for key, value in found.command.environment.items()}
+        variables = {key: printable(plain(value.text)) for key, value in start.command.environment.items()}
         config = EtcdConfig(
             source,
             {path: texts[path] for path in used},
             settings,
             {key: value for key, value in variables.items() if UNKNOWN not in value},
-            working_directory="" if UNKNOWN in found.command.directory else found.command.directory,
+            working_directory="" if UNKNOWN in start.command.directory else start.command.directory,
             launch=launch,
         )
         require_valid_urls(config)
@@ -207,22 +207,22 @@ class ComposeSource(ConfigSource):
         start = Command(tuple(words), variables, directory, container)
         return follow([start], files, self.version, f"the service {self.project.service}", "command")
 
-    def _settings(self, found: Start, services: Services) -> Iterator[tuple[str, Setting]]:
-        for name, value in found.settings.items():
+    def _settings(self, start: Start, services: Services) -> Iterator[tuple[str, Setting]]:
+        for name, value in start.settings.items():
             text, place = plain(value.text), traced.origin(value.text) or traced.origin(value.word)
-            unset = [span for one in (*value.word, *value.text) for span in one.trail if span in services.unset]
+            unset = [span for char in (*value.word, *value.text) for span in char.trail if span in services.unset]
             if unset and name in _IDENTITY:
                 env_file = (f"{self.project.directory}/.env", *self.project.env_files)[-1]
                 raise ConfigError(
-                    f"{unset[0].path}, line {traced.line_of(unset[0], found.files.texts)}: {value.spelling} needs the "
+                    f"{unset[0].path}, line {traced.line_of(unset[0], start.files.texts)}: {value.spelling} needs the "
                     f"variable {services.unset[unset[0]]}, which no file sets. If it came from the shell that ran "
                     f"Compose, add it to {env_file}."
                 )
             if UNKNOWN in text and name in HARMLESS_SETTINGS:
-                raise found.files.computed(value.text, value.spelling)
+                raise start.files.computed(value.text, value.spelling)
             if UNKNOWN not in text:  # A setting of the image is in no file.
                 path = place.path if place else self.project.files[0]
-                line = traced.line_of(place, found.files.texts) if place else 0
+                line = traced.line_of(place, start.files.texts) if place else 0
                 yield name, Setting(printable(text), path, line, value.spelling)
 
 

@@ -34,19 +34,19 @@ class Variables:
 
     def interpolate(self, text: Traced) -> Traced:
         """Return a text with `$NAME`, `${NAME}` and their forms with an operator replaced. Raises ConfigError."""
-        chars, written, found, at = tuple(one for one in text if one.char), plain(text), list[Char](), 0
+        chars, written, expanded, at = tuple(char for char in text if char.char), plain(text), list[Char](), 0
         while match := _REFERENCE.search(written, at):
             end = _closing_brace(written, match.end()) + 1 if match[2] else match.end()
             reference, name = chars[match.start() : end], match[1] or match[2]
             value = self._value(name, match[3] or "", chars[match.end() : end - 1]) if name else traced.given("$")
-            found += [*chars[at : match.start()], *traced.substitute(reference, value or ())]
+            expanded += [*chars[at : match.start()], *traced.substitute(reference, value or ())]
             if value is None:
-                self.unset[found[-1].trail[-1]] = name
-            if len(found) > MAX_LENGTH:
+                self.unset[expanded[-1].trail[-1]] = name
+            if len(expanded) > MAX_LENGTH:
                 path = reference[0].trail[0].path
                 raise ConfigError(f"{path}: a value expands to more than the limit of {MAX_LENGTH:,} characters.")
             at = end
-        return (*found, *chars[at:]) if at else text
+        return (*expanded, *chars[at:]) if at else text
 
     def _value(self, name: str, operator: str, operand: Traced) -> Traced | None:
         value = self.values.get(name)
@@ -57,19 +57,21 @@ class Variables:
 
     def read(self, path: str, text: str, *, is_raw: bool = False) -> dict[str, Traced]:
         """Return the assignments of an environment file. They may refer to these variables and to earlier lines."""
-        found: dict[str, Traced] = {}
+        assignments: dict[str, Traced] = {}
         for match in (_RAW_ASSIGNMENT if is_raw else _ASSIGNMENT).finditer(text):
             name, form = match["name"], match.lastgroup or "name"
             if form == "name":
-                found |= {name: self.values[name]} if name in self.values else {}
+                assignments |= {name: self.values[name]} if name in self.values else {}
                 continue
             start, written = match.start(form), match[form].rstrip() if form == "bare" else match[form]
             value = tuple(Char(char, (Span(path, at, at + 1),)) for at, char in enumerate(written, start))
             value = value or (Char("", (Span(path, start, start),)),)
             if form == "double":
-                value = traced.expand(value, r'\\([nrt$"\\])', lambda one: traced.given(_ESCAPES.get(one[1], one[1])))
-            found[name] = value if form == "single" else self.over(found).interpolate(value)
-        return found
+                value = traced.expand(
+                    value, r'\\([nrt$"\\])', lambda escape: traced.given(_ESCAPES.get(escape[1], escape[1]))
+                )
+            assignments[name] = value if form == "single" else self.over(assignments).interpolate(value)
+        return assignments
 
 
 def _closing_brace(text: str, start: int) -> int:
@@ -85,18 +87,18 @@ def split_command(text: Traced) -> list[Traced]:
     """Return the words of a command that is written as one string. Compose applies quotes and backslashes, but no shell."""
     words: list[Traced] = []
     word, quote, is_escaped, is_quoted = list[Char](), "", False, False
-    for one in (*text, Char(" ", ())):
-        if is_escaped or not one.char:
-            word.append(one)
-            is_escaped &= not one.char
-        elif one.char == "\\" and quote != "'":
+    for char in (*text, Char(" ", ())):
+        if is_escaped or not char.char:
+            word.append(char)
+            is_escaped &= not char.char
+        elif char.char == "\\" and quote != "'":
             is_escaped = True
-        elif one.char == quote or (not quote and one.char in "'\""):
-            if quote and not word and one.trail:  # marks the place between two quotes
-                word.append(Char("", (*one.trail[:-1], one.trail[-1]._replace(end=one.trail[-1].start))))
-            quote, is_quoted = "" if quote else one.char, True
-        elif quote or not one.char.isspace():
-            word.append(one)
+        elif char.char == quote or (not quote and char.char in "'\""):
+            if quote and not word and char.trail:  # marks the place between two quotes
+                word.append(Char("", (*char.trail[:-1], char.trail[-1]._replace(end=char.trail[-1].start))))
+            quote, is_quoted = "" if quote else char.char, True
+        elif quote or not char.char.isspace():
+            word.append(char)
         else:
             if plain(word) or is_quoted:
                 words.append(tuple(word))

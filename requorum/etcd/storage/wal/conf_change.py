@@ -43,8 +43,8 @@ def read_changes(index: int, term: int, kind: int, data: bytes) -> Iterator[Conf
     elif kind == CONF_CHANGE_V2:
         message = parse(data)
         for single in message.repeated.get(2, []):
-            one = parse(single)
-            yield _conf_change(index, term, one.number(1), one.number(2), message.bytes(3))
+            fields = parse(single)
+            yield _conf_change(index, term, fields.number(1), fields.number(2), message.bytes(3))
     else:
         raise DataError(f"expected an entry of type 0 to 2 at index {index}, found type {kind}")
 

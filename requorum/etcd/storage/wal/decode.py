@@ -124,9 +124,9 @@ def read_entry(buffer: bytes) -> EntryFields:
 
 def read_state(buffer: bytes) -> StateFields:
     """Decode the raftpb.HardState in a record's data. Raises DataError if it is malformed."""
-    if found := _state_layout(buffer):
-        term, vote = _term_and_vote(found[1])
-        return term, vote, _varint(buffer, found.end(1))[0]
+    if match := _state_layout(buffer):
+        term, vote = _term_and_vote(match[1])
+        return term, vote, _varint(buffer, match.end(1))[0]
     message = parse(buffer)
     return message.number(1), message.number(2), message.number(3)
 

@@ -224,8 +224,8 @@ class LogReader:
             name, content = ordered[self._position]
             is_newest = self._position == len(ordered) - 1
             skip = None if visit else partial(self._skip_run, self._replay, content)
-            found = records(name, content, self._crc, newest=is_newest, start=self.offset, skip=skip)
-            segment_end = self._feed(name, content, found, self._replay, visit)
+            unread = records(name, content, self._crc, newest=is_newest, start=self.offset, skip=skip)
+            segment_end = self._feed(name, content, unread, self._replay, visit)
             release(content)
             if self._advance:
                 self._advance(len(content))
@@ -288,14 +288,14 @@ class LogReader:
         self,
         name: str,
         content: Content,
-        found: Generator[Record, None, SegmentEnd],
+        unread: Generator[Record, None, SegmentEnd],
         replay: Replay,
         visit: Visitor | None,
     ) -> SegmentEnd:
         base = self._position << LOCATION_BITS
         while True:
             try:
-                at, kind, data = next(found)
+                at, kind, data = next(unread)
             except StopIteration as stop:
                 segment_end: SegmentEnd = stop.value
                 return segment_end
@@ -330,28 +330,28 @@ class LogReader:
                 raise DataError(f"{name}: expected a record of type 1 to 5, found type {kind}")
 
 
-def _same_member(name: str, known: Message, found: Message) -> Message:
-    if known.numbers and found.numbers != known.numbers:
+def _same_member(name: str, known: Message, metadata: Message) -> Message:
+    if known.numbers and metadata.numbers != known.numbers:
         raise DataError(
             f"{name}: expected the member {known.number(1):x} of cluster {known.number(2):x} in all "
-            f"segments, found member {found.number(1):x} of cluster {found.number(2):x}"
+            f"segments, found member {metadata.number(1):x} of cluster {metadata.number(2):x}"
         )
-    return found
+    return metadata
 
 
 def _parse_name(name: str) -> tuple[int, int]:
     """Return a segment's sequence number and the index of the first entry it was created for."""
-    found = NAME.fullmatch(name)
-    if not found:
+    match = NAME.fullmatch(name)
+    if not match:
         raise DataError(f"expected a segment like {0:016x}-{0:016x}.wal, found {name!r}")
-    return int(found[1], 16), int(found[2], 16)
+    return int(match[1], 16), int(match[2], 16)
 
 
 def _ordered(segments: Sequence[tuple[str, Content]]) -> list[tuple[str, Content]]:
     if not segments:
         raise DataError("expected at least one segment of the WAL, found none")
     ordered = sorted(segments, key=lambda segment: _parse_name(segment[0]))
-    for (one, _), (two, _) in pairwise(ordered):
-        if _parse_name(two)[0] != _parse_name(one)[0] + 1:
-            raise DataError(f"expected the segment after {one}, found {two}: a segment is missing")
+    for (earlier, _), (two, _) in pairwise(ordered):
+        if _parse_name(two)[0] != _parse_name(earlier)[0] + 1:
+            raise DataError(f"expected the segment after {earlier}, found {two}: a segment is missing")
     return ordered

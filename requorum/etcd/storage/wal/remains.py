@@ -63,17 +63,17 @@ def read_remains(label: str, segments: Sequence[tuple[str, Content]], others: Co
         with progress.task("Verify the WAL", total=sum(len(content) for _, content in named)) as task:
             log, entries = LogReader(0, task.advance).read(named)
     except DataError as error:
-        found = _read_survivors(label, named)
-        return replace(found, damage=found.damage or str(error), is_refused=not isinstance(error, FalseEndError))
+        remains = _read_survivors(label, named)
+        return replace(remains, damage=remains.damage or str(error), is_refused=not isinstance(error, FalseEndError))
     if not 0 < log.begins <= max(1, log.read_from) or log.unconfirmed or log.commit > log.last_index:
-        found = _read_survivors(label, named)  # Entries from before a received snapshot are still of use.
+        remains = _read_survivors(label, named)  # Entries from before a received snapshot are still of use.
     else:
         names, ids = frozenset({label}), frozenset({log.node_id} - {0})
         stretch = Stretch(((label, entries),), log.commit, names, ids, log.conf_changes, log.is_restored)
-        found = Remains((stretch,) if stretch else (), log.cluster_id, log.commit)
+        remains = Remains((stretch,) if stretch else (), log.cluster_id, log.commit)
     damage = _judge_end(log, is_repaired=log.end.segment + REPAIRED in others)
-    known, is_refused = max(found.known_index, int(log.end.segment[17:33], 16) - 1), log.commit > log.last_index
-    return Remains(found.stretches, log.cluster_id, known, not damage, damage, log, is_refused)
+    known, is_refused = max(remains.known_index, int(log.end.segment[17:33], 16) - 1), log.commit > log.last_index
+    return Remains(remains.stretches, log.cluster_id, known, not damage, damage, log, is_refused)
 
 
 def _judge_end(log: Log, *, is_repaired: bool) -> str:

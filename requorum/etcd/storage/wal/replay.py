@@ -114,8 +114,8 @@ class Replay:
         return self._queue[0].type != _SNAPSHOT
 
     def _gap_error(self) -> DataError:
-        found = self._queue[0].index
-        return DataError(f"expected the entry {self.last + 1} in the WAL, found {found}: entries are missing")
+        next_index = self._queue[0].index
+        return DataError(f"expected the entry {self.last + 1} in the WAL, found {next_index}: entries are missing")
 
     def _feed_after_gap(self, item: _Item) -> None:
         """Process a record that follows a gap in the indexes.

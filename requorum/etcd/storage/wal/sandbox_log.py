@@ -67,7 +67,7 @@ def trial_entries(applied: int) -> list[Entry]:
     # etcd accepts any revision of users that is not old.
     header = encode_field(_HEADER, encode(0, ROOT.encode(), 1 << 62))
     requests = (encode_field(_PUT, encode(b"trial")), encode_field(_DELETE, encode(b"\0", b"\0")))
-    return [Entry(index, _TERM, 0, one + header) for index, one in enumerate(requests, applied + 1)]
+    return [Entry(index, _TERM, 0, request + header) for index, request in enumerate(requests, applied + 1)]
 
 
 def write_sandbox_log(
@@ -91,7 +91,7 @@ def write_sandbox_log(
     for entry in entries:
         count, last_index = count + 1, entry.index
         if entry.type:
-            members.update(one.node_id for one in read_changes(entry.index, entry.term, entry.type, entry.data))
+            members.update(change.node_id for change in read_changes(entry.index, entry.term, entry.type, entry.data))
         elif _is_replayed(entry):
             writer.add_entry(0, entry.data)
     writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("remove"), ids[NAME]))

@@ -112,8 +112,8 @@ def records(
         for at, end, kind, stored, data in batch:
             expected = stored if kind == OMITTED else extend(crc or 0, b"" if kind == CRC else data)
             if stored != expected:
-                found = f"a record with the checksum {stored:08x} instead of {expected:08x}"
-                stop = _Stop(at, found, _has_zero_sector(content, at + 8, end))
+                mismatch = f"a record with the checksum {stored:08x} instead of {expected:08x}"
+                stop = _Stop(at, mismatch, _has_zero_sector(content, at + 8, end))
                 break
             crc, last = expected, end
             if kind != CRC:
@@ -134,11 +134,11 @@ def read_run(content: Content, at: int, crc: int, term: int, index: int) -> tupl
     """
     extend, prefix = google_crc32c.extend, b"\x10%b\x18" % as_varint(term)
     offsets, state, limit, length = list[int](), b"", at + BATCH, len(content)
-    while at < limit and (found := _record_start(content, at + 8)):
-        (frame,), (kind, checksum, size) = _frame_at(content, at), found.groups()
+    while at < limit and (match := _record_start(content, at + 8)):
+        (frame,), (kind, checksum, size) = _frame_at(content, at), match.groups()
         end = at + 8 + (frame & _LENGTH)
         after = end + (frame >> 56 & 7 if frame >> 63 else 0)
-        if after > length or (begin := found.end()) >= end or size != as_varint(end - begin):
+        if after > length or (begin := match.end()) >= end or size != as_varint(end - begin):
             break
         data, bits = content[begin:end], int.from_bytes(checksum, "little")
         stored = bits & 0x7F | bits >> 1 & 0x3F80 | bits >> 2 & 0x1F_C000 | bits >> 3 & 0xFE0_0000 | bits >> 32 << 28
@@ -197,7 +197,7 @@ def surviving_records(content: Content, *, newest: bool) -> Generator[Record, No
 def _next_frame(content: Content, after: int) -> int:
     """Return the offset of the next thing that looks like an entry or a hard state; 0 if there is none."""
     later = _ENTRY_OR_STATE.finditer(content, after + 16, used_bytes(content))
-    return next((found.start() - 8 for found in later if not found.start() % 8), 0)
+    return next((match.start() - 8 for match in later if not match.start() % 8), 0)
 
 
 def record_at(content: Content, at: int) -> bytes:
@@ -216,15 +216,15 @@ def request_at(content: Content, at: int) -> bytes:
 
 
 def _initial_crc(name: str, first: _Frame, crc: int | None) -> int:
-    _, _, kind, found, _ = first
+    _, _, kind, stored_crc, _ = first
     if kind != CRC:
         raise DataError(f"{name}: expected a checksum record first, found a record of type {kind}")
-    if crc is not None and found != crc:
+    if crc is not None and stored_crc != crc:
         raise DataError(
-            f"{name}: expected the chain of checksums to continue with {crc:08x}, found {found:08x}: "
+            f"{name}: expected the chain of checksums to continue with {crc:08x}, found {stored_crc:08x}: "
             "the segment does not follow the previous one"
         )
-    return found
+    return stored_crc
 
 
 def _batches(content: Content, at: int = 0, limit: int = 0) -> Iterator[tuple[list[_Frame], _Stop | None]]:
@@ -233,44 +233,44 @@ def _batches(content: Content, at: int = 0, limit: int = 0) -> Iterator[tuple[li
     The last batch comes with the reason for stopping, unless only zeros or the end of the file follow.
     """
     size = len(content)
-    found: list[_Frame] = []
+    frames: list[_Frame] = []
     full, limit = at + BATCH, limit or BATCHED
     while at + 8 <= size:
         (frame,) = _frame_at(content, at)
         if frame == 0:
             if run := omitted_runs(content).get(at):
-                found.append((at, run.end, OMITTED, run.crc, b""))
+                frames.append((at, run.end, OMITTED, run.crc, b""))
                 at = run.end
                 continue
             # etcd also stops here. Any later bytes were written but not synced before a power loss.
-            yield found, None if _has_only_zeros(content, at) else _Stop(at, "zeros before other bytes", torn=True)
+            yield frames, None if _has_only_zeros(content, at) else _Stop(at, "zeros before other bytes", torn=True)
             return
         length = frame & _LENGTH
         end = at + 8 + length + (frame >> 56 & 7 if frame >> 63 else 0)
         if end > size:
             truncated = f"a record of {length} bytes where the file has {size - at - 8}"
-            yield found, _Stop(at, truncated, torn=length < MAX_RECORD)
+            yield frames, _Stop(at, truncated, torn=length < MAX_RECORD)
             return
         try:
             kind, crc, data = read_record(content, at + 8, at + 8 + length)
         except DataError as error:
-            yield found, _Stop(at, f"no record ({error})", _has_zero_sector(content, at + 8, end))
+            yield frames, _Stop(at, f"no record ({error})", _has_zero_sector(content, at + 8, end))
             return
-        found.append((at, end, kind, crc, data))
+        frames.append((at, end, kind, crc, data))
         at = end
-        if at >= full or len(found) >= limit:
+        if at >= full or len(frames) >= limit:
             release(content)
-            yield found, None
-            found, full = [], at + BATCH
-    yield found, _Stop(at, f"{size - at} bytes where a frame of 8 begins", torn=True) if at < size else None
+            yield frames, None
+            frames, full = [], at + BATCH
+    yield frames, _Stop(at, f"{size - at} bytes where a frame of 8 begins", torn=True) if at < size else None
 
 
 def _has_only_zeros(content: Content, start: int) -> bool:
     """Return whether only zeros follow an offset. Reads in chunks, because a segment can have 64 MB of them."""
     zeros = bytes(1 << 16)
     for at in range(start, used_bytes(content), len(zeros)):
-        found = content[at : at + len(zeros)]
-        if found != zeros and found.strip(b"\0"):
+        chunk = content[at : at + len(zeros)]
+        if chunk != zeros and chunk.strip(b"\0"):
             return False
     return True
 
@@ -301,8 +301,8 @@ def _find_later_writes(content: Content, at: int) -> int:
     can therefore only tear a record that is not followed by such a hard state and then another entry. Later records
     count only if their chain of checksums is intact.
     """
-    for found in _ENTRY_OR_STATE.finditer(content, at + 16, used_bytes(content)):
-        begin = found.start() - 8
+    for match in _ENTRY_OR_STATE.finditer(content, at + 16, used_bytes(content)):
+        begin = match.start() - 8
         if begin % 8:
             continue
         batch, _ = next(_batches(content, begin, 2))
