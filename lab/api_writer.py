@@ -54,14 +54,14 @@ def missing(acknowledged: Mapping[str, tuple[str, int]], listed: Mapping[str, tu
 
 def faults(lab: LabHosts, acknowledged: Objects) -> list[str]:
     """Describe each API server that is not ready, refuses a write, or does not list an acknowledged object."""
-    found = []
+    problems = []
     for host in lab.record.control_planes:
         with contextlib.closing(kubernetes.api(lab, host, timeout=15)) as client:
             try:
                 if not client.ready():
                     raise LabError("the API server is not ready")
                 client.create_config_map(f"after-{host.short}", "written after the recovery")
-                found += [f"{host.short}: {one}" for one in missing(acknowledged, client.config_maps())]
+                problems += [f"{host.short}: {loss}" for loss in missing(acknowledged, client.config_maps())]
             except LabError as error:
-                found.append(f"{host.short}: {error}")
-    return found
+                problems.append(f"{host.short}: {error}")
+    return problems

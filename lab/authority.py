@@ -103,15 +103,15 @@ def files(secrets: Path, hosts: tuple[Host, ...], distribution: str) -> Iterator
 def _certificates(ca: Path, paths: list[Path]) -> list[tuple[int, str, str, Path]]:
     """Return serial, expiry (in index.txt format), common name and path of each certificate this CA signed, by serial."""
     wanted = _read_fields(ca, "-subject")["subject"]
-    found = []
+    signed = []
     for path in paths:
         fields = _read_fields(path, "-serial", "-enddate", "-subject", "-issuer")
         if fields["issuer"] == wanted:
             expiry = datetime.strptime(fields["notAfter"], "%b %d %H:%M:%S %Y %Z").replace(tzinfo=timezone.utc)
-            found.append(
+            signed.append(
                 (int(fields["serial"], 16), f"{expiry:%y%m%d%H%M%SZ}", fields["subject"].partition("CN=")[2], path)
             )
-    return sorted(found)
+    return sorted(signed)
 
 
 def _read_fields(path: Path, *what: str) -> dict[str, str]:

@@ -67,9 +67,9 @@ def verify_members(etcd: str, clients: Iterable[Client]) -> None:
 
 def _keep(wanted: str, source: Path, target: Path) -> Path:
     """Copy etcd's programs to the new directory `target`, after checking their version."""
-    found = version_in(source)
-    if not f"{found}.".startswith(f"{wanted}."):
-        raise LabError(f"the package has etcd {found}, not {wanted}; pass a directory with etcd {wanted} to --etcd")
+    version = version_in(source)
+    if not f"{version}.".startswith(f"{wanted}."):
+        raise LabError(f"the package has etcd {version}, not {wanted}; pass a directory with etcd {wanted} to --etcd")
     target.mkdir()
     for program in ALL_PROGRAMS:
         if (source / program).exists():

@@ -57,15 +57,17 @@ def create(group: str) -> tuple[Path, ...]:
 
 def pids(group: str) -> set[int]:
     """Return the processes in the group and its subgroups, across all trees."""
-    found: set[int] = set()
+    process_ids: set[int] = set()
     for tree in trees():
         for folder, _, _ in os.walk(tree / group):
             try:
-                found.update(int(word) for word in Path(folder, "cgroup.procs").read_text(encoding="ascii").split())
+                process_ids.update(
+                    int(word) for word in Path(folder, "cgroup.procs").read_text(encoding="ascii").split()
+                )
             except (FileNotFoundError, OSError):
                 continue  # the group was removed, or is threaded and its root lists the processes
-    found.discard(0)
-    return found
+    process_ids.discard(0)
+    return process_ids
 
 
 def kill(group: str, within: float = 10) -> None:

@@ -143,18 +143,18 @@ def of_lab(lab: LabHosts) -> dict[str, dict[str, str]]:
 
 def changes(before: dict[str, dict[str, str]], after: dict[str, dict[str, str]]) -> list[str]:
     """Describe the differences between two results of `of_lab`. The list is empty if nothing was changed."""
-    found = []
+    differences = []
     for host in sorted(before.keys() | after.keys()):
         old, new = before.get(host, {}), after.get(host, {})
         for name in sorted(old.keys() | new.keys()):
             if old.get(name) != new.get(name) and not (
                 name == DEAF and _is_systemd_restart(old.get(name), new.get(name))
             ):
-                found.append(f"{host}: {name}: {old.get(name, 'absent')} → {new.get(name, 'absent')}")
-    return found
+                differences.append(f"{host}: {name}: {old.get(name, 'absent')} → {new.get(name, 'absent')}")
+    return differences
 
 
 def _is_systemd_restart(old: str | None, new: str | None) -> bool:
     """Return whether systemd restarted a waiting etcd after its start timeout. Only such restarts raise NRestarts."""
-    counts = [int(one.rpartition("NRestarts=")[2]) for one in (old, new) if one is not None]
+    counts = [int(status.rpartition("NRestarts=")[2]) for status in (old, new) if status is not None]
     return len(counts) == 2 and counts[0] < counts[1]

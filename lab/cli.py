@@ -192,7 +192,7 @@ def _write(arguments: argparse.Namespace) -> None:
     client = writer.Writer(lab, arguments.record)
     done = client.write(arguments.count)
     client.close()
-    acknowledged = sum(one.revision is not None for one in done)
+    acknowledged = sum(write.revision is not None for write in done)
     _print(f"{acknowledged} of {len(done)} writes acknowledged; recorded in {arguments.record}")
 
 
@@ -203,7 +203,7 @@ def _compare(arguments: argparse.Namespace) -> None:
     if arguments.record is not None:
         for host in on:
             lost = writer.missing(writer.read(arguments.record), writer.read_all(lab, host))
-            wrong += [f"{host.short}: {one}" for one in lost]
+            wrong += [f"{host.short}: {loss}" for loss in lost]
     if wrong:
         raise LabError("the members differ or lack acknowledged writes:\n  " + "\n  ".join(wrong[:50]))
     _print(f"equal data on {len(on)} members" + ("; no acknowledged write is missing" if arguments.record else ""))

@@ -174,7 +174,7 @@ class Client:
 
         `page` is the number of keys per request. A `revision` of 0 means the newest. `prefix` limits the keys.
         """
-        found: dict[bytes, KeyValue] = {}
+        stored: dict[bytes, KeyValue] = {}
         begin = prefix or b"\0"
         while True:
             request = {"key": _encode(begin), "range_end": _end_of(prefix), "serializable": True, "limit": page}
@@ -185,14 +185,14 @@ class Client:
                 raise LabError(f"{self._endpoint}: unexpected response to a range request")
             for pair in pairs:
                 begin = base64.b64decode(pair["key"])
-                found[begin] = KeyValue(
+                stored[begin] = KeyValue(
                     value=base64.b64decode(pair.get("value", "")),
                     create_revision=int(pair["create_revision"]),
                     mod_revision=int(pair["mod_revision"]),
                     version=int(pair["version"]),
                 )
             if not response.get("more"):
-                return found
+                return stored
             begin += b"\0"
 
     def revision(self) -> int:
@@ -226,10 +226,10 @@ class Client:
 
     def members(self) -> list[str]:
         """Return this member's member list as JSON strings, sorted by ID."""
-        found = self._post("/cluster/member/list", {})["members"]
-        if not isinstance(found, list):
+        members = self._post("/cluster/member/list", {})["members"]
+        if not isinstance(members, list):
             raise LabError(f"{self._endpoint}: unexpected response to a member list")
-        return [json.dumps(one, sort_keys=True) for one in sorted(found, key=lambda one: int(one["ID"]))]
+        return [json.dumps(member, sort_keys=True) for member in sorted(members, key=lambda member: int(member["ID"]))]
 
     def close(self) -> None:
         """Close the connection."""

@@ -243,7 +243,7 @@ class Lab(PoweredHosts):
         off = [host for host in self.machines if not self.is_on(host)]
         self.boot(*off)
         in_parallel(lambda host: self.run(host, self.runtime_of(host).start), self.hosts)
-        if any(one.empty for one in in_parallel(lambda host: saved.look(self, host), self.hosts)):
+        if any(condition.empty for condition in in_parallel(lambda host: saved.look(self, host), self.hosts)):
             self.restore(WHOLE)
             return
         try:

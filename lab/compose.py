@@ -66,7 +66,9 @@ def with_environment(host: Host, settings: Settings) -> Files:
     return {
         **_engine(),
         f"{layouts.PROJECT}/docker-compose.yml": project,
-        f"{layouts.PROJECT}/.env": text(["# Values of this host", *(f"{key}={one}" for key, one in shared.items())]),
+        f"{layouts.PROJECT}/.env": text(
+            ["# Values of this host", *(f"{key}={value}" for key, value in shared.items())]
+        ),
     }
 
 

@@ -32,7 +32,7 @@ def remove_below(folder: Path) -> None:
     """Unmount every disk below `folder`, including any that a killed process left. The images stay."""
     mounted = Path("/proc/self/mounts").read_text(encoding="utf-8").splitlines()
     places = [line.split()[1].encode().decode("unicode_escape") for line in mounted]
-    for place in sorted((one for one in places if folder in Path(one).parents), reverse=True):
+    for place in sorted((mount for mount in places if folder in Path(mount).parents), reverse=True):
         run(["umount", place])
 
 

@@ -46,7 +46,7 @@ def conf(spec: Spec, hosts: tuple[Host, ...], host: Host) -> str:
     def line(key: str, value: str) -> str:
         return f"ETCD_{key}={quote}{value}{quote}"
 
-    cluster = ",".join(f"{one.etcd_name}={one.peer_url}" for one in hosts)
+    cluster = ",".join(f"{peer.etcd_name}={peer.peer_url}" for peer in hosts)
     lines = [
         line("NAME", host.etcd_name),
         line("LISTEN_PEER_URLS", host.peer_url),

@@ -82,7 +82,7 @@ FLANNEL_OPTIONS="{options}"
 def conf(hosts: tuple[Host, ...], host: Host) -> str:
     """Return a host's /etc/sysconfig/flanneld. Successive hosts get different formats."""
     variant = host.index % len(_FORMATS)
-    urls = ",".join(one.client_url if variant == 2 else f"https://{one.name}:2379" for one in hosts)
+    urls = ",".join(member.client_url if variant == 2 else f"https://{member.name}:2379" for member in hosts)
     return _FORMATS[variant].format(urls=urls, prefix=PREFIX, options=_OPTIONS.format(address=host.address))
 
 
@@ -126,17 +126,17 @@ def write_network(lab: LabHosts) -> None:
 def leases(lab: LabHosts, host: Host) -> dict[str, str]:
     """Return the address of the lease holder for each subnet, by a quorum read through the member on `host`."""
     nodes = v2(lab, host, "", f"{PREFIX}/subnets?quorum=true").get("node", {}).get("nodes", [])
-    return {os.path.basename(one["key"]): json.loads(one["value"])["PublicIP"] for one in nodes}
+    return {os.path.basename(lease["key"]): json.loads(lease["value"])["PublicIP"] for lease in nodes}
 
 
 def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float = 60) -> None:
     """Wait up to `within` seconds until flanneld has its lease on every host, or on `hosts`."""
 
-    def one(host: Host) -> None:
+    def wait_for_host(host: Host) -> None:
         shown = f"systemctl show {UNIT} -p ActiveState --value"
         wait.until(lambda: lab.run(host, shown).stdout == "active\n", f"flanneld on {host.name} is active", within)
 
-    in_parallel(one, list(lab.record.with_flannel if hosts is None else hosts))
+    in_parallel(wait_for_host, list(lab.record.with_flannel if hosts is None else hosts))
 
 
 def begin(lab: LabHosts) -> None:

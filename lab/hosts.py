@@ -99,20 +99,20 @@ class LabHosts:
 
     def wait_healthy(self, hosts: Iterable[str | Host] | None = None, within: float = 60) -> None:
         """Wait up to `within` seconds until every member, or those on `hosts`, serves linearizable reads."""
-        wanted = list(self.hosts) if hosts is None else [self.host(one) for one in hosts]
+        wanted = list(self.hosts) if hosts is None else [self.host(host) for host in hosts]
 
-        def one(host: Host) -> None:
+        def wait_for_host(host: Host) -> None:
             wait.until(lambda: self.healthy(host), f"etcd on {host.name} serves a linearizable read", within, every=0.2)
 
-        in_parallel(one, wanted)
+        in_parallel(wait_for_host, wanted)
 
     def wait_peers_listen(self, hosts: Iterable[str | Host], within: float = 60) -> None:
         """Wait up to `within` seconds until etcd listens on its peer port, 2380, on each of `hosts`."""
 
-        def one(host: Host) -> None:
+        def wait_for_host(host: Host) -> None:
             wait.until(lambda: machine.listens(self.record, host, 2380), f"etcd on {host.name} listens on 2380", within)
 
-        in_parallel(one, map(self.host, hosts))
+        in_parallel(wait_for_host, map(self.host, hosts))
 
     def leader(self) -> Host:
         """Return the host of the current leader.

@@ -80,8 +80,11 @@ class Api:
         """
         items = self.request("GET", CONFIG_MAPS + ("?resourceVersion=0" if cached else ""))["items"]
         return {
-            one["metadata"]["name"]: (one.get("data", {}).get("value", ""), int(one["metadata"]["resourceVersion"]))
-            for one in items
+            config_map["metadata"]["name"]: (
+                config_map.get("data", {}).get("value", ""),
+                int(config_map["metadata"]["resourceVersion"]),
+            )
+            for config_map in items
         }
 
     def close(self) -> None:
@@ -106,7 +109,7 @@ def ready(lab: LabHosts, host: str | Host) -> bool:
 def wait_ready(lab: LabHosts, hosts: Iterable[str | Host] | None = None, within: float = 180) -> None:
     """Wait up to `within` seconds until every API server, or those on `hosts`, is ready."""
 
-    def one(host: Host) -> None:
+    def wait_for_host(host: Host) -> None:
         wait.until(lambda: ready(lab, host), f"the API server on {host.name} is ready", within, every=0.3)
 
-    in_parallel(one, lab.record.control_planes if hosts is None else map(lab.host, hosts))
+    in_parallel(wait_for_host, lab.record.control_planes if hosts is None else map(lab.host, hosts))

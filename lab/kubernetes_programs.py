@@ -42,8 +42,8 @@ def path_of(root: str | Path, version: str) -> Path:
 
 def tags(directory: Path) -> dict[str, str]:
     """Return the tag of each image in a built directory, by image name."""
-    found: dict[str, str] = json.loads((directory / "tags.json").read_text(encoding="utf-8"))
-    return found
+    tag_of_image: dict[str, str] = json.loads((directory / "tags.json").read_text(encoding="utf-8"))
+    return tag_of_image
 
 
 def build(root: Path, version: str) -> Path:
@@ -85,7 +85,7 @@ def _assemble(root: Path, fetched: Path, pause_tag: str, target: Path) -> None:
         files = {f"usr/local/bin/{program.name}": program for program in programs}
         files |= {library: root / library for library in _LIBRARIES}
         write_image(target / f"images/{name}.tar", f"{REPOSITORY}/{name}:{tag}", files, command)
-    (target / "tags.json").write_text(json.dumps({name: one[0] for name, one in images.items()}), encoding="utf-8")
+    (target / "tags.json").write_text(json.dumps({name: image[0] for name, image in images.items()}), encoding="utf-8")
 
 
 def write_image(

@@ -31,7 +31,7 @@ def _settings(spec: Spec, hosts: tuple[Host, ...], host: Host) -> Settings:
         "listen-client-urls": f"{host.client_url},{host.scheme}://127.0.0.1:2379",
         "advertise-client-urls": host.client_url,
         "initial-advertise-peer-urls": host.peer_url,
-        "initial-cluster": ",".join(f"{one.etcd_name}={one.peer_url}" for one in hosts),
+        "initial-cluster": ",".join(f"{peer.etcd_name}={peer.peer_url}" for peer in hosts),
         "initial-cluster-state": "new",
         "initial-cluster-token": "lab-cluster",
     }

@@ -129,9 +129,9 @@ def config(record: Record, host: Host) -> str:
     """
     hosts, masters = record.hosts, record.masters
     at = masters.index(host)
-    order = [host, *(one for one in hosts if one != host)] if host in hosts else [*hosts[at:], *hosts[:at]]
+    order = [host, *(peer for peer in hosts if peer != host)] if host in hosts else [*hosts[at:], *hosts[:at]]
     lead = "    - " if at == 0 else "  - "
-    lines = [f"{lead}https://{one.name}:2379" for one in order]
+    lines = [f"{lead}https://{member.name}:2379" for member in order]
     if at == 0 and len(lines) > 1:
         lines[1] += "   # rack 2"
         lines.insert(1, "    # the others")
@@ -213,7 +213,7 @@ def ready(lab: LabHosts, host: Host) -> bool:
 def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float = 90) -> None:
     """Wait up to `within` seconds until API server and controllers are ready on every master, or on `hosts`."""
 
-    def one(host: Host) -> None:
+    def wait_for_host(host: Host) -> None:
         wait.until(lambda: ready(lab, host), f"API and controllers on {host.name} are ready", within)
 
-    in_parallel(one, list(lab.record.masters if hosts is None else hosts))
+    in_parallel(wait_for_host, list(lab.record.masters if hosts is None else hosts))

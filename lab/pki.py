@@ -127,8 +127,8 @@ def make_all(directory: Path, hosts: tuple[Host, ...], spec: Spec) -> None:
             waiting.append(pool.submit(_make_ssh_key, own / "ssh_host_ed25519_key", f"root@{host.short}"))
         waiting.append(pool.submit(make_certificate, ca, directory / "client", 8, client_name, "", "clientAuth"))
         waiting.append(pool.submit(_make_ssh_key, directory / "id_ed25519", f"{spec.user}@lab"))
-        for one in waiting:
-            one.result()
+        for job in waiting:
+            job.result()
     lines = []
     for host in hosts:
         kind, key = (directory / host.short / "ssh_host_ed25519_key.pub").read_text(encoding="ascii").split()[:2]

@@ -69,8 +69,8 @@ class PoweredHosts(LabHosts):
             except (LabError, OSError):
                 return False  # between two boots
 
-        def one(host: Host) -> None:
+        def wait_for_host(host: Host) -> None:
             wait.until(lambda: back(host), f"{host.name} has rebooted", within)
             machine.wait_reachable(self.record, host, within)
 
-        in_parallel(one, wanted)
+        in_parallel(wait_for_host, wanted)

@@ -115,7 +115,7 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
         disk.hide("etc/systemd/system/multi-user.target.wants/containerd.service")
     disk.write("etc/hostname", f"{host.name}\n")
     disk.write("etc/machine-id", f"{uuid.uuid4().hex}\n", 0o444)
-    names = "".join(f"{one.address} {one.name} {one.short}\n" for one in record.machines)
+    names = "".join(f"{machine.address} {machine.name} {machine.short}\n" for machine in record.machines)
     if has_kubelet:
         names += f"{record.control_planes[0].address} {kubelet.ENDPOINT}\n"
     disk.write("etc/hosts", f"127.0.0.1 localhost\n::1 localhost ip6-localhost\n{names}")
@@ -127,13 +127,13 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
     elif is_member:
         _install(record, host, disk)
         _etcd(record, host, secrets, disk, certificates=certificates)
-    for one in (kubelet.files if has_kubelet else _openshift)(record, host, secrets):
-        if isinstance(one, Link):
-            disk.link(one.path, one.points_at)
+    for file in (kubelet.files if has_kubelet else _openshift)(record, host, secrets):
+        if isinstance(file, Link):
+            disk.link(file.path, file.points_at)
         else:
-            disk.write(one.path, one.content, one.mode)
-    for one in rhel7.files() if spec.rhel7 else ():
-        disk.write(one.path, one.content, one.mode)
+            disk.write(file.path, file.content, file.mode)
+    for file in rhel7.files() if spec.rhel7 else ():
+        disk.write(file.path, file.content, file.mode)
     if storage := docker.STORAGE.get(spec.topology):
         disk.directory(storage)  # it must exist before it is bound
     if spec.topology in ("static-pod", *WITH_ENGINE) or has_kubelet or not is_member:  # only an image has etcd
@@ -209,11 +209,11 @@ def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates
         disk.directory("etc/etcd/ca", 0o700, (0, 0))
         if host.index == 0:
             config = rhel7.programs() / rhel7.OPENSSL_CONFIG if spec.rhel7 else disk.lower / "etc/ssl/openssl.cnf"
-            for one in authority.files(secrets, record.hosts, config.read_text(encoding="utf-8")):
-                if one.content is None:
-                    disk.directory(one.path, one.mode, (0, 0))
+            for file in authority.files(secrets, record.hosts, config.read_text(encoding="utf-8")):
+                if file.content is None:
+                    disk.directory(file.path, file.mode, (0, 0))
                 else:
-                    disk.write(one.path, one.content, one.mode)
+                    disk.write(file.path, file.content, file.mode)
     if host.layout.volume:  # the container engine creates it
         disk.hide("var/lib/etcd")
         return

@@ -122,7 +122,7 @@ def wait_for(process: subprocess.Popen[bytes]) -> int:
 def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     record = lab.record.directory / "acknowledged.jsonl"
     client = writer.Writer(lab, record)
-    acknowledged = [one for one in client.write(KEYS) if one.revision is not None]
+    acknowledged = [write for write in client.write(KEYS) if write.revision is not None]
     client.close()
     wait.until(lambda: not writer.differences(lab), "every member has the written keys", within=30)
     say(f"\n{len(acknowledged)} of {KEYS} writes were acknowledged.")
@@ -148,7 +148,7 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
 
     wrong = writer.differences(lab)
     for host in lab.hosts:
-        wrong += [f"{host.short}: {one}" for one in writer.missing(writer.read(record), writer.read_all(lab, host))]
+        wrong += [f"{host.short}: {loss}" for loss in writer.missing(writer.read(record), writer.read_all(lab, host))]
     if wrong:
         raise LabError("the members differ or lack acknowledged writes:\n  " + "\n  ".join(wrong[:50]))
     if wrong := api_writer.faults(lab, objects):

@@ -37,10 +37,10 @@ SEE_EXAMPLE = "To see a recorded recovery, which needs neither root nor a lab, f
 
 def missing_packages() -> list[str]:
     """Return the Debian packages that must be installed before a lab can run."""
-    found = {package for program, package in PROGRAMS.items() if shutil.which(program) is None}
+    packages = {package for program, package in PROGRAMS.items() if shutil.which(program) is None}
     if not KEYRING.exists():
-        found.add("debian-archive-keyring")
-    return sorted(found)
+        packages.add("debian-archive-keyring")
+    return sorted(packages)
 
 
 def forbidden() -> str | None:

@@ -201,12 +201,12 @@ def _programs_in(etcd: str) -> list[Path]:
 def _apt_options() -> list[str]:
     """Return the options that this machine's apt needs to reach its mirror. mmdebstrap does not read them itself."""
     wanted = ("Acquire::http::Proxy", "Acquire::https::Proxy", "Acquire::Check-Valid-Until", "Acquire::Check-Date")
-    found = []
+    options = []
     for line in run(["apt-config", "dump"]).stdout.splitlines():
         name, _, value = line.partition(" ")
         if name in wanted:
-            found.append(f"{name} {value}")
-    return found
+            options.append(f"{name} {value}")
+    return options
 
 
 def _customize(root: Path) -> None:

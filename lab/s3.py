@@ -65,16 +65,16 @@ def server(directory: Path) -> Iterator[None]:
 
 def _free_ports() -> dict[str, int]:
     """Choose ports below the ephemeral range, so that no outgoing connection takes one while the server starts."""
-    found: list[int] = []
+    free_ports: list[int] = []
     with ExitStack() as held:
         for port in range(20000 + secrets.randbelow(1000) * 10, 32000):
             try:
                 held.enter_context(socket.create_server((_LOOPBACK, port)))
             except OSError:
                 continue
-            found.append(port)
-            if len(found) == len(_PORTS):
-                return dict(zip(_PORTS, found, strict=True))
+            free_ports.append(port)
+            if len(free_ports) == len(_PORTS):
+                return dict(zip(_PORTS, free_ports, strict=True))
     raise LabError("there are not enough free ports for SeaweedFS")
 
 

@@ -71,7 +71,7 @@ def save(lab: PoweredHosts, name: str) -> None:
         for host in frozen:
             cgroups.freeze(machine.group(record, host), False)
     save_backups(lab, part)
-    text = json.dumps({host.short: asdict(one) for host, one in hosts.items()}, indent=1)
+    text = json.dumps({host.short: asdict(saved) for host, saved in hosts.items()}, indent=1)
     state.write_atomically(part / "state.json", text + "\n")
     if target.exists():
         shutil.rmtree(target)
@@ -98,22 +98,22 @@ def restore(lab: PoweredHosts, name: str) -> None:
         raise LabError(f"no saved state {name!r} of the lab {lab.record.spec.name!r} (there are: {known})") from error
     hosts = {host: Saved(**raw[host.short]) for host in lab.machines}
     record = lab.record
-    inotify.require(sum(one.powered for one in hosts.values()) - sum(map(lab.is_on, lab.machines)))
+    inotify.require(sum(saved.powered for saved in hosts.values()) - sum(map(lab.is_on, lab.machines)))
     machine.cut_power(record, lab.machines)
     in_parallel(lambda host: copies.restore_host(record, host, source), lab.machines)
     if (source / "backups").exists():
         shutil.rmtree(record.backups, ignore_errors=True)
         shutil.copytree(source / "backups", record.backups)
-    first = [host for host, one in hosts.items() if one.powered and not one.empty]
-    second = [host for host, one in hosts.items() if one.powered and one.empty]
-    stopped = [host for host, one in hosts.items() if one.stopped]
+    first = [host for host, saved in hosts.items() if saved.powered and not saved.empty]
+    second = [host for host, saved in hosts.items() if saved.powered and saved.empty]
+    stopped = [host for host, saved in hosts.items() if saved.stopped]
     boot(lab, first, stopped)
     if first and second:
         running = [host for host in first if host in lab.hosts and not hosts[host].stopped]
         lab.wait_peers_listen(running)
     boot(lab, second, stopped)
-    lab.wait_healthy([host for host, one in hosts.items() if one.healthy])
-    kubernetes.wait_ready(lab, [host for host, one in hosts.items() if one.api_ready])
+    lab.wait_healthy([host for host, saved in hosts.items() if saved.healthy])
+    kubernetes.wait_ready(lab, [host for host, saved in hosts.items() if saved.api_ready])
 
 
 def boot(lab: PoweredHosts, wanted: Sequence[Host], stopped: Sequence[Host]) -> None:

@@ -56,10 +56,10 @@ class Writer:
         with open(self.path, "a", encoding="utf-8") as stream:
             for _ in range(count):
                 number, self._next = self._next, self._next + 1
-                one = write_numbered(next(self._turn), prefix, number)
-                stream.write(json.dumps(asdict(one)) + "\n")
+                write = write_numbered(next(self._turn), prefix, number)
+                stream.write(json.dumps(asdict(write)) + "\n")
                 stream.flush()
-                done.append(one)
+                done.append(write)
         return done
 
     def close(self) -> None:
@@ -94,14 +94,14 @@ def read_all(lab: LabHosts, host: str | Host) -> dict[bytes, KeyValue]:
 
 def missing(writes: Iterable[Write], held: dict[bytes, KeyValue]) -> list[str]:
     """Describe each acknowledged write that is missing or different in `held`. The list is empty if none was lost."""
-    last = {one.key: one for one in writes if one.revision is not None}
+    last = {write.key: write for write in writes if write.revision is not None}
     wrong = []
-    for one in last.values():
-        seen = held.get(one.key.encode())
+    for write in last.values():
+        seen = held.get(write.key.encode())
         if seen is None:
-            wrong.append(f"{one.key}: acknowledged at revision {one.revision} by {one.endpoint}, but missing")
-        elif (seen.value, seen.mod_revision) != (one.value.encode(), one.revision):
-            wrong.append(f"{one.key}: acknowledged {one.value!r} at revision {one.revision}, found {seen}")
+            wrong.append(f"{write.key}: acknowledged at revision {write.revision} by {write.endpoint}, but missing")
+        elif (seen.value, seen.mod_revision) != (write.value.encode(), write.revision):
+            wrong.append(f"{write.key}: acknowledged {write.value!r} at revision {write.revision}, found {seen}")
     return wrong
 
 
@@ -119,7 +119,9 @@ def differences(lab: LabHosts, hosts: Iterable[str | Host] | None = None) -> lis
             wait.until(lambda: min(in_parallel(Client.revision, clients)) >= revision, "all members catch up", CATCH_UP)
         except LabError:
             at = zip(wanted, in_parallel(Client.revision, clients), strict=True)
-            return [f"{host.short} is at revision {found}, not {revision}" for host, found in at if found < revision]
+            return [
+                f"{host.short} is at revision {reached}, not {revision}" for host, reached in at if reached < revision
+            ]
         all_held = in_parallel(lambda client: client.read_all(revision=revision), clients)
     finally:
         for client in clients:

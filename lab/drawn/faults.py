@@ -216,7 +216,7 @@ class _Builder:
         elif fault in RESTORED:
             restore = f"{self.lab.runtime_of(host).etcdctl} snapshot restore {_SNAPSHOT} --data-dir /root/restored"
             if fault == "restored-named":
-                cluster = ",".join(f"{one.etcd_name}={one.peer_url}" for one in self.lab.hosts)
+                cluster = ",".join(f"{peer.etcd_name}={peer.peer_url}" for peer in self.lab.hosts)
                 restore += f" --name {host.etcd_name} --initial-advertise-peer-urls {host.peer_url}"
                 restore += f" --initial-cluster {cluster} --initial-cluster-token {members.token}"
             self.lab.run(host, restore)

@@ -174,7 +174,7 @@ def find_rebuilt(before: Mapping[str, int], after: Mapping[str, int], logs: Mapp
 
 def find_bad_messages(commands: Sequence[Command]) -> list[str]:
     """Return the flaws in the outputs. A run that acts may repeat at its end what it has said before its steps."""
-    parts = [part for one in commands for part in re.split(r"(?m)^(?=\d\d:\d\d:\d\dZ )", one.output)]
+    parts = [part for command in commands for part in re.split(r"(?m)^(?=\d\d:\d\d:\d\dZ )", command.output)]
     return list(dict.fromkeys(flaw for part in parts for flaw in find_flaws(part)))
 
 
@@ -202,15 +202,15 @@ def find_faults(
     """Return why the cluster is not whole. A host that is `off` may stay listed, and a learner may stay a learner."""
     faults = []
     expected, optional = sorted(host.peer_url for host in served), {host.peer_url for host in off}
-    for host, one in served.items():
-        listed = sorted(url for url in (*one.voters, *one.learners) if url not in optional)
+    for host, view in served.items():
+        listed = sorted(url for url in (*view.voters, *view.learners) if url not in optional)
         if listed != expected:
             faults.append(f"{host.short} lists the members {', '.join(listed)}")
-        if host in voters and host.peer_url in one.learners:
+        if host in voters and host.peer_url in view.learners:
             faults.append(f"{host.short} is only a learner")
-        if missing := [key for key, value in required.items() if one.keys.get(key) != value]:
+        if missing := [key for key, value in required.items() if view.keys.get(key) != value]:
             faults.append(f"{host.short} lacks {len(missing)} acknowledged write(s), such as {missing[0]}")
-    if any(one.keys != other.keys for one, other in pairwise(served.values())):
+    if any(view.keys != other.keys for view, other in pairwise(served.values())):
         faults.append("the members have different keys")
     return faults
 

@@ -79,7 +79,7 @@ class Members:
     def list_ids(self, host: Host) -> dict[str, int]:
         """Return the member IDs that the host's member lists, by peer URL."""
         listed = json.loads(self.ask(host, "member list -w json"))["members"]
-        return {url: int(one["ID"]) for one in listed for url in one["peerURLs"]}
+        return {url: int(member["ID"]) for member in listed for url in member["peerURLs"]}
 
     def read_log(self, host: Host) -> str:
         """Return all that the host's member has logged: as its service, by hand, and through a log collector."""

@@ -28,9 +28,9 @@ _GAPS = (
 
 def find_flaws(text: str) -> list[str]:
     """Return each empty value in a text, and the first repeated paragraph."""
-    flaws = [f"a value is empty: {found!r}" for found in _find_gaps(text)]
+    flaws = [f"a value is empty: {gap!r}" for gap in _find_gaps(text)]
     flaws += [f"nothing follows {line.strip()!r}" for line in _find_bare_labels(text)]
-    flaws += [f"a paragraph is repeated: {found!r}" for found in list(_find_repeats(text))[:1]]
+    flaws += [f"a paragraph is repeated: {paragraph!r}" for paragraph in list(_find_repeats(text))[:1]]
     return list(dict.fromkeys(flaws))
 
 

@@ -41,7 +41,9 @@ def rehearse_seeds(
     """
     situations = {seed: draw(seed, past=past) for seed in seeds}
     outcomes: dict[int, Outcome] = {}
-    with rehearse.reserved(Spec(name=name, members=max(one.spec.members for one in situations.values()))) as cleanup:
+    with rehearse.reserved(
+        Spec(name=name, members=max(situation.spec.members for situation in situations.values()))
+    ) as cleanup:
         for seed in sorted(seeds, key=lambda seed: repr(situations[seed].spec)):
             say(f"seed {seed}: {situations[seed].describe()}")
             started, directory = time.monotonic(), reports.absolute() / f"seed-{seed}"
@@ -201,8 +203,8 @@ def _examine(members: Members, required: judge.Keys) -> list[str]:
         listed = json.loads(members.ask(lister, "member list -w json", within=10))["members"]
         return Served(
             keys=dict(zip(lines[::2], lines[1::2], strict=False)),
-            voters=[",".join(one["peerURLs"]) for one in listed if not one.get("isLearner")],
-            learners=[",".join(one["peerURLs"]) for one in listed if one.get("isLearner")],
+            voters=[",".join(member["peerURLs"]) for member in listed if not member.get("isLearner")],
+            learners=[",".join(member["peerURLs"]) for member in listed if member.get("isLearner")],
         )
 
     served = dict(zip(hosts, in_parallel(read, hosts), strict=True))

@@ -170,8 +170,8 @@ def parse_seeds(text: str) -> list[int]:
     """Return the seeds in a text such as `7`, `1-60` or `3,10-12`. Raises LabError if it has another form."""
     seeds: list[int] = []
     for part in text.split(","):
-        found = re.fullmatch(r"([0-9]{1,18})(?:-([0-9]{1,18}))?", part)
-        span = range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+        match = re.fullmatch(r"([0-9]{1,18})(?:-([0-9]{1,18}))?", part)
+        span = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
         if not 0 < len(span) <= 10_000:
             raise LabError(f"--random {text!r}: give seeds such as 7, 1-60 or 3,10-12, with up to 10,000 in a range")
         seeds += span

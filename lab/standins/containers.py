@@ -106,22 +106,22 @@ class Container:
 
 def all_containers() -> list[Container]:
     """Return all containers, newest first."""
-    found = []
+    containers = []
     for path in STATE.glob("*/config.json"):
         with contextlib.suppress(FileNotFoundError):  # just removed
             raw = json.loads(path.read_text(encoding="utf-8"))
-            found.append(Container(**{**raw, "volumes": [Volume(**one) for one in raw["volumes"]]}))
-    return sorted(found, key=lambda one: one.created, reverse=True)
+            containers.append(Container(**{**raw, "volumes": [Volume(**volume) for volume in raw["volumes"]]}))
+    return sorted(containers, key=lambda container: container.created, reverse=True)
 
 
 def find(word: str) -> Container:
     """Return the container with this ID, ID prefix or name. Raises ContainerError."""
     known = all_containers()
-    exact = [one for one in known if word.lstrip("/") == one.name or word == one.id]
-    found = exact or [one for one in known if word and one.id.startswith(word)]
-    if len(found) != 1:
+    exact = [container for container in known if word.lstrip("/") == container.name or word == container.id]
+    matches = exact or [container for container in known if word and container.id.startswith(word)]
+    if len(matches) != 1:
         raise ContainerError(f"No such container: {word}")
-    return found[0]
+    return matches[0]
 
 
 @contextlib.contextmanager
@@ -312,11 +312,11 @@ def execute(
 
 def _groups(pid: int) -> list[Path]:
     """Return the cgroup.procs files of a process's control groups on this host."""
-    found = []
+    files = []
     for line in Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii").splitlines():
         number, controllers, path = line.split(":", 2)
         for base in ("/sys/fs/cgroup", "/sys/fs/cgroup/unified") if number == "0" else ("/sys/fs/cgroup/systemd",):
             place = Path(base + path) / "cgroup.procs"
             if controllers in ("", "name=systemd") and path != "/" and place.exists():
-                found.append(place)
-    return found
+                files.append(place)
+    return files

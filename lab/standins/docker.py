@@ -50,14 +50,14 @@ def copy(words: list[str]) -> int:
 def stop(words: list[str]) -> int:
     """docker stop."""
     given, rest = options_of(words, "", "t,time")
-    return _each("stop", rest, lambda one: containers.stop(one, float(given.get("t", ["10"])[-1])))
+    return _each("stop", rest, lambda container: containers.stop(container, float(given.get("t", ["10"])[-1])))
 
 
 def rm(words: list[str]) -> int:
     """docker rm."""
     given, rest = options_of(words, "f,force v,volumes", "")
 
-    def one(container: Container) -> None:
+    def remove(container: Container) -> None:
         if container.running and "f" not in given:
             raise ContainerError(
                 f"You cannot remove a running container {container.id}. "
@@ -67,13 +67,13 @@ def rm(words: list[str]) -> int:
         containers.wait(container)
         containers.remove(container)
 
-    return _each("rm", rest, one)
+    return _each("rm", rest, remove)
 
 
 def wait(words: list[str]) -> int:
     """docker wait: prints exit codes."""
     _, rest = options_of(words, "", "")
-    return _each("wait", rest, lambda one: containers.wait(one), echo=False)
+    return _each("wait", rest, lambda container: containers.wait(container), echo=False)
 
 
 def execute(words: list[str]) -> int:
@@ -120,7 +120,7 @@ def daemon(words: list[str]) -> int:
         containers.SOCKET.touch()
         return 0
     containers.SOCKET.unlink(missing_ok=True)
-    threads = [threading.Thread(target=containers.stop, args=(one,)) for one in containers.all_containers()]
+    threads = [threading.Thread(target=containers.stop, args=(container,)) for container in containers.all_containers()]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -91,7 +91,7 @@ def _render(template: str, container: Container, full: bool) -> str:
         "Labels": ",".join(f"{name}={value}" for name, value in sorted(container.labels.items())),
     }
 
-    def one(match: re.Match[str]) -> str:
+    def expand(match: re.Match[str]) -> str:
         inner = match[1].strip()
         if label := re.fullmatch(r"""\.Label\s+["`]([^"`]+)["`]""", inner):
             return str(container.labels.get(label[1], ""))
@@ -99,7 +99,7 @@ def _render(template: str, container: Container, full: bool) -> str:
             return str(fields[inner[1:]])
         raise RefusedError(f"Template parsing error: template: :1: function {inner!r} not defined", 64)
 
-    return re.sub(r"\{\{(.*?)\}\}", one, template).replace("\\t", "\t")
+    return re.sub(r"\{\{(.*?)\}\}", expand, template).replace("\\t", "\t")
 
 
 def ps(words: list[str]) -> int:
@@ -107,12 +107,16 @@ def ps(words: list[str]) -> int:
     given, rest = options_of(words, "a,all l,latest q,quiet no-trunc", "f,filter format n,last")
     if rest:
         raise RefusedError("\"docker ps\" accepts no argument(s).\nSee 'docker ps --help'.")
-    found = [one for one in containers.all_containers() if all(_matches(one, text) for text in given.get("f", []))]
+    listed = [
+        container
+        for container in containers.all_containers()
+        if all(_matches(container, text) for text in given.get("f", []))
+    ]
     status = any(text.startswith("status=") for text in given.get("f", []))
     if "l" in given or "n" in given:
-        found = found[: int(given["n"][0]) if "n" in given else 1]
+        listed = listed[: int(given["n"][0]) if "n" in given else 1]
     elif "a" not in given and not status:
-        found = [one for one in found if one.running]
+        listed = [container for container in listed if container.running]
     full = "no-trunc" in given
     if "q" in given:
         template = "{{.ID}}"
@@ -120,11 +124,13 @@ def ps(words: list[str]) -> int:
         template = given["format"][0]
     else:
         print(f"{'CONTAINER ID':<15}{'IMAGE':<45}{'STATUS':<28}NAMES")
-        for one in found:
-            print(f"{_render('{{.ID}}', one, full):<15}{one.image:<45}{_status(one):<28}{one.name}")
+        for container in listed:
+            print(
+                f"{_render('{{.ID}}', container, full):<15}{container.image:<45}{_status(container):<28}{container.name}"
+            )
         return 0
-    for one in found:
-        print(_render(template, one, full))
+    for container in listed:
+        print(_render(template, container, full))
     return 0
 
 
@@ -142,9 +148,9 @@ def inspect(words: list[str]) -> int:
     if "f" not in given:
         print(json.dumps(shown, indent=4))
         return code
-    for one in shown:
+    for description in shown:
         parts = re.split(r"\{\{(.*?)\}\}", given["f"][0])
-        print("".join(_value(one, part.strip()) if index % 2 else part for index, part in enumerate(parts)))
+        print("".join(_value(description, part.strip()) if index % 2 else part for index, part in enumerate(parts)))
     return code
 
 
@@ -163,8 +169,8 @@ def _describe(container: Container) -> dict[str, Any]:
         "FinishedAt": moment(ended[1]) if ended else "0001-01-01T00:00:00Z",
     }
     mounts = [
-        {"Type": "bind", "Source": one.source, "Destination": one.target, "RW": not one.read_only}
-        for one in container.volumes
+        {"Type": "bind", "Source": volume.source, "Destination": volume.target, "RW": not volume.read_only}
+        for volume in container.volumes
     ]
     config = {
         "Env": [f"{name}={value}" for name, value in container.environment.items()],

@@ -93,8 +93,8 @@ class Etcd:
 
     def get(self, key: str, seconds: float = 10) -> dict[str, Any] | None:
         """Return a key's value and mod_revision by a linearizable read, or None if it does not exist."""
-        found = self.post("/kv/range", {"key": encode(key)}, seconds).get("kvs") or []
-        return found[0] if found else None
+        pairs = self.post("/kv/range", {"key": encode(key)}, seconds).get("kvs") or []
+        return pairs[0] if pairs else None
 
     def below(self, prefix: str) -> tuple[list[dict[str, Any]], int]:
         """Return all keys with a prefix by a linearizable read, and the revision of that read."""

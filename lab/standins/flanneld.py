@@ -106,14 +106,14 @@ class EtcdV2:
 
 def options_from(words: list[str]) -> dict[str, str]:
     """Parse the flags. Raises ValueError for an unknown one."""
-    found, rest = dict(DEFAULTS), list(words)
+    options, rest = dict(DEFAULTS), list(words)
     while rest:
         word = rest.pop(0)
         name, equals, value = word.lstrip("-").partition("=")
         if not word.startswith("-") or name not in DEFAULTS:
             raise ValueError(f"flag provided but not defined: {word}")
-        found[name] = value if equals else rest.pop(0)
-    return found
+        options[name] = value if equals else rest.pop(0)
+    return options
 
 
 def address_of(iface: str) -> str:
@@ -137,7 +137,7 @@ class Lease:
         holders = self._read_holders()
         own = [subnet for subnet, address in holders.items() if address == public]
         subnets = itertools.islice(self.network.subnets(new_prefix=int(config.get("SubnetLen") or 24)), 1, None)
-        choices = own[:1] or list(itertools.islice((one for one in subnets if one not in holders), 100))
+        choices = own[:1] or list(itertools.islice((subnet for subnet in subnets if subnet not in holders), 100))
         if not choices:
             raise EtcdError("out of subnets")
         self.subnet = random.choice(choices)

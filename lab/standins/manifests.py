@@ -104,14 +104,16 @@ def read(path: Path) -> Pod:
     try:
         metadata, spec = parsed["metadata"], parsed["spec"]
         volumes = {
-            one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if (one.get("hostPath") or {})
+            volume["name"]: volume["hostPath"]["path"]
+            for volume in spec.get("volumes") or ()
+            if (volume.get("hostPath") or {})
         }
         return Pod(
             uid=hashlib.md5(f"host:{node}file:{path}{text}".encode()).hexdigest(),
             name=f"{metadata['name']}-{node}",
             namespace=metadata.get("namespace") or "default",
             labels={str(name): str(value) for name, value in (metadata.get("labels") or {}).items()},
-            programs=tuple(_program(one, volumes) for one in spec["containers"]),
+            programs=tuple(_program(container, volumes) for container in spec["containers"]),
             grace=float(spec.get("terminationGracePeriodSeconds", 30)),
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -124,10 +126,10 @@ def _program(parsed: dict[str, Any], volumes: dict[str, str]) -> Program:
         image=parsed["image"],
         command=tuple(map(str, [*(parsed.get("command") or ()), *(parsed.get("args") or ())])),
         directory=parsed.get("workingDir") or "/",
-        environment=tuple((one["name"], str(one.get("value", ""))) for one in parsed.get("env") or ()),
+        environment=tuple((variable["name"], str(variable.get("value", ""))) for variable in parsed.get("env") or ()),
         volumes=tuple(
-            (volumes[one["name"]], one["mountPath"], bool(one.get("readOnly")))
-            for one in parsed.get("volumeMounts") or ()
+            (volumes[mount["name"]], mount["mountPath"], bool(mount.get("readOnly")))
+            for mount in parsed.get("volumeMounts") or ()
         ),
         probe=_probe(parsed.get("livenessProbe")),
     )

@@ -130,8 +130,8 @@ class Api(BaseHTTPRequestHandler):
             objects = {key: cached for key, cached in cache.objects.items() if key.startswith(below)}
             revision = cache.revision
         else:
-            found, revision = self.etcd.below(below)
-            objects = {decode(kv["key"]): entry(kv) for kv in found}
+            pairs, revision = self.etcd.below(below)
+            objects = {decode(kv["key"]): entry(kv) for kv in pairs}
         items = [_object(*objects[key]) for key in sorted(objects)]
         metadata = {"resourceVersion": str(revision)}
         return self._json(200, {"kind": f"{KINDS[kind]}List", "apiVersion": "v1", "metadata": metadata, "items": items})
@@ -191,8 +191,8 @@ class Api(BaseHTTPRequestHandler):
         return self._json(200, _object(text, revision))
 
     def _body(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.rfile.read(int(self.headers.get("Content-Length") or 0)))
-        return found
+        body: dict[str, Any] = json.loads(self.rfile.read(int(self.headers.get("Content-Length") or 0)))
+        return body
 
     def _execute(self, path: str, query: str) -> None:
         place = self._parse_path(path)
@@ -240,9 +240,9 @@ class Api(BaseHTTPRequestHandler):
 
 
 def _object(text: str, revision: int) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(text)
-    found["metadata"] = {**found.get("metadata", {}), "resourceVersion": str(revision)}
-    return found
+    api_object: dict[str, Any] = json.loads(text)
+    api_object["metadata"] = {**api_object.get("metadata", {}), "resourceVersion": str(revision)}
+    return api_object
 
 
 def server_context(config: Path, settings: dict[str, Any]) -> ssl.SSLContext:

@@ -63,11 +63,13 @@ class Handler(BaseHTTPRequestHandler):
 def find(namespace: str, pod: str, name: str) -> Container | None:
     """Return the pod's newest container with this name, or with any name if `name` is empty."""
     labels = "io.kubernetes.pod.namespace", "io.kubernetes.pod.name", "io.kubernetes.container.name"
-    for one in containers.all_containers():
-        if [one.labels.get(label) for label in labels[:2]] != [namespace, pod] or one.labels[labels[2]] == "POD":
+    for container in containers.all_containers():
+        if [container.labels.get(label) for label in labels[:2]] != [namespace, pod] or container.labels[
+            labels[2]
+        ] == "POD":
             continue
-        if name in ("", one.labels[labels[2]]):
-            return one
+        if name in ("", container.labels[labels[2]]):
+            return container
     return None
 
 

@@ -35,10 +35,16 @@ POD = "/api/v1/namespaces/{}/pods/{}"
 
 def describe(pod: manifests.Pod) -> dict[str, Any]:
     """Return the API object for a pod and its containers."""
-    mine = [one for one in containers.all_containers() if one.labels.get("io.kubernetes.pod.uid") == pod.uid]
+    mine = [
+        container
+        for container in containers.all_containers()
+        if container.labels.get("io.kubernetes.pod.uid") == pod.uid
+    ]
     statuses = []
     for program in pod.programs:
-        last = next((one for one in mine if one.labels["io.kubernetes.container.name"] == program.name), None)
+        last = next(
+            (container for container in mine if container.labels["io.kubernetes.container.name"] == program.name), None
+        )
         running = last is not None and last.running
         statuses.append(
             {
@@ -63,10 +69,10 @@ def describe(pod: manifests.Pod) -> dict[str, Any]:
         "spec": {
             "nodeName": node,
             "hostNetwork": True,
-            "containers": [{"name": one.name, "image": one.image} for one in pod.programs],
+            "containers": [{"name": program.name, "image": program.image} for program in pod.programs],
         },
         "status": {
-            "phase": "Running" if statuses and all(one["ready"] for one in statuses) else "Pending",
+            "phase": "Running" if statuses and all(status["ready"] for status in statuses) else "Pending",
             "hostIP": socket.gethostbyname(node),
             "containerStatuses": statuses,
         },

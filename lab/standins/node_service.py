@@ -134,9 +134,9 @@ class Worker(threading.Thread):
         if self._left:
             return
         mine = containers_of(self.pod.uid)
-        for one in sorted(mine, key=lambda one: one.labels[_CONTAINER] == POD):
-            if one.running:
-                self._end(one, "the pod's manifest was removed")
+        for container in sorted(mine, key=lambda container: container.labels[_CONTAINER] == POD):
+            if container.running:
+                self._end(container, "the pod's manifest was removed")
         log(f"I1129 kubelet.go] pod {self.pod.name} ({self.pod.uid}) is gone")
 
     def _end(self, container: Container, why: str) -> None:
@@ -146,11 +146,11 @@ class Worker(threading.Thread):
 
     def _sync(self) -> None:
         mine = containers_of(self.pod.uid)
-        pause = next((one for one in mine if one.labels[_CONTAINER] == POD), None)
+        pause = next((container for container in mine if container.labels[_CONTAINER] == POD), None)
         if pause is None or not pause.running:
-            for one in mine:
-                if one.running:
-                    self._end(one, "its sandbox has ended")
+            for container in mine:
+                if container.running:
+                    self._end(container, "its sandbox has ended")
             attempt = int(pause.labels[_ATTEMPT]) + 1 if pause else 0
             labels = {**self.pod.labels, "io.kubernetes.docker.type": "podsandbox"}
             self._create(POD, *_PAUSE, attempt, labels)
@@ -158,16 +158,22 @@ class Worker(threading.Thread):
         for program in self.pod.programs:
             if self.unwanted.is_set():
                 return
-            last = next((one for one in mine if one.labels[_CONTAINER] == program.name), None)
+            last = next((container for container in mine if container.labels[_CONTAINER] == program.name), None)
             if last is not None and last.running and last.id in self._failed:
                 self._end(last, "container failed liveness probe, container will be killed and recreated")
             if last is not None and last.running:
                 self._probe(last, program)
             else:
                 self._start(program, last)
-            for old in [one for one in mine if one.labels[_CONTAINER] == program.name and not one.running][1:]:
+            for old in [
+                container
+                for container in mine
+                if container.labels[_CONTAINER] == program.name and not container.running
+            ][1:]:
                 containers.remove(old)  # keep only the newest exited container
-        for old in [one for one in mine if one.labels[_CONTAINER] == POD and not one.running][1:]:
+        for old in [container for container in mine if container.labels[_CONTAINER] == POD and not container.running][
+            1:
+        ]:
             containers.remove(old)
 
     def _start(self, program: manifests.Program, last: Container | None) -> None:
@@ -184,7 +190,7 @@ class Worker(threading.Thread):
                 return
             backoff.started()
         attempt = int(last.labels[_ATTEMPT]) + 1 if last else 0
-        volumes = [Volume(*one) for one in program.volumes]
+        volumes = [Volume(*mount) for mount in program.volumes]
         container = self._create(
             program.name,
             program.image,
@@ -268,7 +274,7 @@ def run_probe(container: Container, probe: manifests.Probe) -> str | None:
 
 def containers_of(uid: str) -> list[Container]:
     """Return the containers of one pod, newest first."""
-    return [one for one in containers.all_containers() if one.labels.get(_UID) == uid]
+    return [container for container in containers.all_containers() if container.labels.get(_UID) == uid]
 
 
 class Folder:
@@ -315,9 +321,9 @@ def main() -> int:
                 if uid not in workers:
                     workers[uid] = Worker(pod, timing)
                     workers[uid].start()
-            for one in containers.all_containers() if ready.is_set() else ():
-                uid = one.labels.get(_UID)
-                if uid is not None and uid not in pods and uid not in workers and one.running:
+            for container in containers.all_containers() if ready.is_set() else ():
+                uid = container.labels.get(_UID)
+                if uid is not None and uid not in pods and uid not in workers and container.running:
                     end_unwanted(uid, timing, workers)
             forget(pods.keys() | workers.keys())
         ending = any(worker.unwanted.is_set() for worker in workers.values())
@@ -343,10 +349,15 @@ def end_unwanted(uid: str, timing: dict[str, Any], workers: dict[str, Worker]) -
 
 def forget(known: set[str]) -> None:
     """Remove the containers of deleted pods, a minute after they exit."""
-    for one in containers.all_containers():
-        ended = one.ended
-        if one.labels.get(_UID, "") and one.labels[_UID] not in known and ended and time.time() - ended[1] > 60:
-            containers.remove(one)
+    for container in containers.all_containers():
+        ended = container.ended
+        if (
+            container.labels.get(_UID, "")
+            and container.labels[_UID] not in known
+            and ended
+            and time.time() - ended[1] > 60
+        ):
+            containers.remove(container)
 
 
 if __name__ == "__main__":

@@ -172,9 +172,11 @@ def run(words: list[str], stdin: str) -> str:
         if rest[0] == "delete":
             server.request("DELETE", path)
             return f'{rest[1]} "{rest[2]}" deleted\n'
-        found = json.loads(server.request("GET", path))
+        api_object = json.loads(server.request("GET", path))
         wanted = re.fullmatch(r"jsonpath=\{\.metadata\.annotations\.([a-z]+)\}", options.get("output", ""))
-        return str(found["metadata"]["annotations"].get(wanted[1], "")) if wanted else json.dumps(found) + "\n"
+        return (
+            str(api_object["metadata"]["annotations"].get(wanted[1], "")) if wanted else json.dumps(api_object) + "\n"
+        )
     raise RefusedError(f"error: this fake oc does not support: {' '.join(rest)}")
 
 
@@ -201,29 +203,29 @@ def get_pods(server: Server, options: dict[str, str], names: list[str]) -> str:
     """Return pods as a table, as names or as JSON."""
     base = f"/api/v1/namespaces/{options.get('namespace', 'default')}/pods"
     if names:
-        found = json.loads(server.request("GET", f"{base}/{names[0]}"))
-        pods = [found]
+        response = json.loads(server.request("GET", f"{base}/{names[0]}"))
+        pods = [response]
     else:
-        found = json.loads(server.request("GET", base))
+        response = json.loads(server.request("GET", base))
         label, _, wanted = options.get("selector", "").partition("=")
-        pods = [one for one in found["items"] if not label or one["metadata"]["labels"].get(label) == wanted]
-        found["items"] = pods
+        pods = [pod for pod in response["items"] if not label or pod["metadata"]["labels"].get(label) == wanted]
+        response["items"] = pods
     form = options.get("output", "")
     if form == "json":
-        return json.dumps(found, indent=4) + "\n"
+        return json.dumps(response, indent=4) + "\n"
     if form == "name":
-        return "".join(f"pod/{one['metadata']['name']}\n" for one in pods)
+        return "".join(f"pod/{pod['metadata']['name']}\n" for pod in pods)
     if form.startswith("jsonpath="):
         if form.removeprefix("jsonpath=").strip("'\"") != "{.items[*].metadata.name}" or names:
             raise RefusedError(f"error: this fake oc does not support {form}")
-        return " ".join(one["metadata"]["name"] for one in pods)
+        return " ".join(pod["metadata"]["name"] for pod in pods)
     if form not in ("", "wide"):
         raise RefusedError(f'error: output format "{form}" not recognized')
     if not pods:
         print("No resources found.", file=sys.stderr)
         return ""
     rows = [] if "no-headers" in options else [["NAME", "READY", "STATUS", "RESTARTS", "AGE", "IP", "NODE"]]
-    rows += [_row(one) for one in pods]
+    rows += [_row(pod) for pod in pods]
     rows = rows if form == "wide" else [row[:5] for row in rows]
     widths = [max(len(row[column]) for row in rows) + 3 for column in range(len(rows[0]))]
     lines = ("".join(row[column].ljust(width) for column, width in enumerate(widths)).rstrip() for row in rows)
@@ -232,14 +234,14 @@ def get_pods(server: Server, options: dict[str, str], names: list[str]) -> str:
 
 def _row(pod: dict[str, Any]) -> list[str]:
     statuses = pod["status"]["containerStatuses"]
-    waiting = [one["state"]["waiting"]["reason"] for one in statuses if "waiting" in one["state"]]
+    waiting = [status["state"]["waiting"]["reason"] for status in statuses if "waiting" in status["state"]]
     age = int(time.time() - _epoch(pod["metadata"]["creationTimestamp"]))
     shown = f"{age}s" if age < 120 else f"{age // 60}m" if age < 10800 else f"{age // 3600}h"
     return [
         pod["metadata"]["name"],
-        f"{sum(one['ready'] for one in statuses)}/{len(statuses)}",
+        f"{sum(status['ready'] for status in statuses)}/{len(statuses)}",
         waiting[0] if waiting else pod["status"]["phase"],
-        str(sum(one["restartCount"] for one in statuses)),
+        str(sum(status["restartCount"] for status in statuses)),
         shown,
         pod["status"]["hostIP"],
         pod["spec"]["nodeName"],

@@ -66,9 +66,9 @@ class Cache:
                 self.filled = self.filled and "compacted" not in str(error)
             time.sleep(0.5)
 
-    def _fill(self, found: list[dict[str, Any]], revision: int) -> None:
+    def _fill(self, pairs: list[dict[str, Any]], revision: int) -> None:
         with self._changed:
-            self.objects = {decode(kv["key"]): entry(kv) for kv in found}
+            self.objects = {decode(kv["key"]): entry(kv) for kv in pairs}
             self.revision = self._complete = revision
             self._events.clear()
             self._lists += 1

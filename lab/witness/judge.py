@@ -305,9 +305,9 @@ class Witness:
         losses = []
         for name in sorted(self._accounts.keys() | look.accounts.keys()):
             expected = self._accounts.get(name, "absent")
-            found = look.accounts.get(name, "absent")
-            if found != expected:
-                losses.append(f"{name}: it was {expected}, and is now {found}")
+            present = look.accounts.get(name, "absent")
+            if present != expected:
+                losses.append(f"{name}: it was {expected}, and is now {present}")
         losses += self._find_lost_changes(look)
         return losses + writer.missing([*self._past, *(entry.write for entry in self._own)], look.keys)
 
