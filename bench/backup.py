@@ -65,7 +65,7 @@ class Bench:
     def _verified(self, done: Timed, load: float) -> Leg:
         """Read the backup with the standard tools, require the cluster's revision and keys, and remove it."""
         listing = json.loads(timed(["rclone", "lsjson", "--recursive", _REMOTE]).output)
-        [path] = [f"{_REMOTE}/{one['Path']}" for one in listing if one["Name"] == _OBJECT]
+        [path] = [f"{_REMOTE}/{file['Path']}" for file in listing if file["Name"] == _OBJECT]
         script = 'set -o pipefail; rclone cat "$1" | age -d -i "$2" | zstd -d > "$3"'
         timed(["bash", "-c", script, "bash", path, str(self._key), str(self._snapshot)])
         saved = read_saved_snapshot(self._snapshot)
@@ -96,14 +96,16 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         bench = Bench(filled, folder)
         say(f"\ndatabase: {filled.content.database_bytes / 1e6:.0f} MB")
         say("round    script    cpu    MB   Requorum    cpu    MB   ratio")
-        for number, one in enumerate(in_turns(bench.floor, bench.requorum, arguments.rounds), 1):
-            rounds.append(one)
-            legs = (f"{leg.seconds:8.1f}  {leg.cpu:5.1f}  {leg.memory / 1e6:4.0f}" for leg in (one.floor, one.runbook))
-            say(f"{number:5}  {'   '.join(legs)}  {one.ratio():6.2f}")
-    ratio, memory = median_ratio(rounds), max(one.runbook.memory for one in rounds)
+        for number, round_ in enumerate(in_turns(bench.floor, bench.requorum, arguments.rounds), 1):
+            rounds.append(round_)
+            legs = (
+                f"{leg.seconds:8.1f}  {leg.cpu:5.1f}  {leg.memory / 1e6:4.0f}" for leg in (round_.floor, round_.runbook)
+            )
+            say(f"{number:5}  {'   '.join(legs)}  {round_.ratio():6.2f}")
+    ratio, memory = median_ratio(rounds), max(round_.runbook.memory for round_ in rounds)
     say(f"median ratio {ratio:.2f} (limit {RATIO} at 2 GB)")
     say(f"peak memory on the control node {memory / 1e6:.0f} MB (limit {MEMORY / 1e6:.0f} MB)")
-    command.write_result(arguments, {"ratio": ratio, "memory": memory, "rounds": [asdict(one) for one in rounds]})
+    command.write_result(arguments, {"ratio": ratio, "memory": memory, "rounds": [asdict(round_) for round_ in rounds]})
     return 0 if ratio <= RATIO and memory <= MEMORY else 1
 
 

@@ -15,12 +15,12 @@ from lab import Lab, LabError, requirements, state
 
 def parser(program: str, description: str) -> argparse.ArgumentParser:
     """Return a parser with the options of every benchmark that compares Requorum with the bare commands."""
-    found = argparse.ArgumentParser(prog=program, description=description)
-    found.add_argument("--rounds", type=positive, default=4, help="number of rounds (default: 4)")
-    found.add_argument("--name", default="bench", help="name of the lab; it is taken down unless it existed before")
-    found.add_argument("--reports", type=Path, metavar="DIR", help="save Requorum's reports and backups in DIR")
-    found.add_argument("--out", type=_writable, metavar="FILE", help="write every number to FILE, as JSON")
-    return found
+    options = argparse.ArgumentParser(prog=program, description=description)
+    options.add_argument("--rounds", type=positive, default=4, help="number of rounds (default: 4)")
+    options.add_argument("--name", default="bench", help="name of the lab; it is taken down unless it existed before")
+    options.add_argument("--reports", type=Path, metavar="DIR", help="save Requorum's reports and backups in DIR")
+    options.add_argument("--out", type=_writable, metavar="FILE", help="write every number to FILE, as JSON")
+    return options
 
 
 def positive(text: str) -> int:
@@ -73,11 +73,11 @@ def write_result(arguments: argparse.Namespace, result: Mapping[str, object]) ->
 def print_table(title: str, parts: Sequence[Spent]) -> None:
     """Print the time and the peak memory per step."""
     say(f"\n{title}\n  start  seconds  on hosts  commands  control MB  etcd MB")
-    for one in parts:
-        control, etcd = (f"{size / 1e6:.0f}" if size else "" for size in (one.memory, one.etcd_memory))
+    for part in parts:
+        control, etcd = (f"{size / 1e6:.0f}" if size else "" for size in (part.memory, part.etcd_memory))
         say(
-            f"{one.start:7.2f}  {one.seconds:7.2f}  {one.remote:8.2f}  {one.commands:8}  {control:>10}  {etcd:>7}"
-            f"  {one.step}"
+            f"{part.start:7.2f}  {part.seconds:7.2f}  {part.remote:8.2f}  {part.commands:8}  {control:>10}  {etcd:>7}"
+            f"  {part.step}"
         )
 
 

@@ -33,8 +33,8 @@ def seconds(reports: Path) -> float:
     repeated here. Raises LabError unless the run is intact and signed.
     """
     directory = max(reports.glob(f"*/*/{JOURNAL}")).parent
-    found = verify(directory)
-    if found.status is not Status.INTACT or not found.signer:
+    verification = verify(directory)
+    if verification.status is not Status.INTACT or not verification.signer:
         raise LabError(f"{directory} is not intact and signed")
     *_, last = Journal(directory / JOURNAL).entries()
     ended = datetime.fromisoformat(last.at.replace("Z", "+00:00")).timestamp()

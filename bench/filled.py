@@ -94,11 +94,11 @@ class Filled:
                 wrong.append(f"{host.name} has {count} keys, not {keys}")
             for number in {0, keys - 1, *random.Random(0).sample(range(keys), min(keys, SAMPLE))}:
                 key = sizes.key(number)
-                if [one.value for one in client.read_all(prefix=key).values()] != [self._value(number)]:
+                if [stored.value for stored in client.read_all(prefix=key).values()] != [self._value(number)]:
                     wrong.append(f"{host.name} lacks {key.decode()}, or has another value")
-        if with_hash and (found := self.hash_at(host, self.content.revision)) != self.content.hash:
+        if with_hash and (member_hash := self.hash_at(host, self.content.revision)) != self.content.hash:
             wrong.append(
-                f"{host.name} has the hash {found} at revision {self.content.revision}, not {self.content.hash}"
+                f"{host.name} has the hash {member_hash} at revision {self.content.revision}, not {self.content.hash}"
             )
         return wrong
 

@@ -68,7 +68,9 @@ def _host_reads(reports: Path) -> list[float]:
     """Return the seconds that each `host` read of the newest run took."""
     records = (entry.record for entry in Journal(max(reports.glob("*/*/journal.jsonl"))).entries())
     return [
-        one.milliseconds / 1000 for one in records if isinstance(one, CommandRan) and one.command.endswith(READ_TAG)
+        record.milliseconds / 1000
+        for record in records
+        if isinstance(record, CommandRan) and record.command.endswith(READ_TAG)
     ]
 
 

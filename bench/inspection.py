@@ -71,16 +71,16 @@ def measure(programs: Path, path: Path, keys: int, rounds: int, checkout: Path |
     timed(["find", str(path), "-type", "f", "-exec", "cksum", "{}", "+"])  # fills the page cache
     runs = ((timed(inspect), timed(inspect if checkout else status, folder=checkout or PROJECT)) for _ in range(rounds))
     ours, theirs = zip(*runs, strict=True)
-    if (found := json.loads(ours[0].output)["inputs"][0]["keys"]) != keys:
-        raise LabError(f"inspect counts {found} keys in {path}, not {keys}")
+    if (counted := json.loads(ours[0].output)["inputs"][0]["keys"]) != keys:
+        raise LabError(f"inspect counts {counted} keys in {path}, not {keys}")
     return print_row(f"{path.parent.name}/{path.name}", ours, theirs)
 
 
 def print_row(label: str, ours: Sequence[Timed], theirs: Sequence[Timed]) -> tuple[float, float]:
     """Print the times and the memory of both sides. Return the median ratio and our peak memory."""
-    ratio = median(one.seconds / other.seconds for one, other in zip(ours, theirs, strict=True))
-    seconds = " / ".join(f"{median(one.seconds for one in runs):.1f}" for runs in (ours, theirs))
-    peak, their_peak = (max(one.memory.peak() for one in runs) for runs in (ours, theirs))
+    ratio = median(run.seconds / other.seconds for run, other in zip(ours, theirs, strict=True))
+    seconds = " / ".join(f"{median(run.seconds for run in runs):.1f}" for runs in (ours, theirs))
+    peak, their_peak = (max(run.memory.peak() for run in runs) for runs in (ours, theirs))
     memory = f"{peak / 1e6:.0f} / {their_peak / 1e6:.0f} MB"
     print(f"| {label} | {seconds} s = **{ratio:.2f}** | {memory} |", flush=True)
     return ratio, peak
@@ -151,9 +151,9 @@ def run_etcdctl(programs: Path, client: str, *words: str) -> subprocess.Complete
 
 
 def free_address() -> str:
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{found.getsockname()[1]}"
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 if __name__ == "__main__":

@@ -33,18 +33,18 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     bench = Bench(lab, command.reports_directory(arguments, folder))
     say(f"\n        {'plain commands':{len(_COLUMNS)}}    Requorum\nround  {_COLUMNS}    {_COLUMNS}   ratio")
     rounds = []
-    for number, one in enumerate(in_turns(bench.floor, bench.runbook, arguments.rounds)):
-        rounds.append(one)
-        say(f"{number + 1:5}  {_format(one.floor)}    {_format(one.runbook)}  {one.ratio('all_servers'):6.2f}")
+    for number, round_ in enumerate(in_turns(bench.floor, bench.runbook, arguments.rounds)):
+        rounds.append(round_)
+        say(f"{number + 1:5}  {_format(round_.floor)}    {_format(round_.runbook)}  {round_.ratio('all_servers'):6.2f}")
     ratio = median_ratio(rounds, "all_servers")
     # Requorum's whole run also verifies Kubernetes and writes the reports.
-    whole = statistics.median(one.runbook.seconds / one.floor.all_servers for one in rounds)
+    whole = statistics.median(round_.runbook.seconds / round_.floor.all_servers for round_ in rounds)
     say(f"median ratio {ratio:.2f} (limit {RATIO:g}) until all API servers are ready; {whole:.2f} for the whole run")
-    quickest = min(rounds, key=lambda one: one.runbook.all_servers)
+    quickest = min(rounds, key=lambda round_: round_.runbook.all_servers)
     command.print_table("The plain commands, in Requorum's quickest round:", quickest.floor.spent)
     command.print_table("Requorum in that round:", quickest.runbook.spent)
     result = {"kubernetes": arguments.kubernetes, "ratio": ratio, "whole_ratio": whole}
-    command.write_result(arguments, {**result, "rounds": [asdict(one) for one in rounds]})
+    command.write_result(arguments, {**result, "rounds": [asdict(round_) for round_ in rounds]})
     return 0 if ratio <= RATIO else 1
 
 

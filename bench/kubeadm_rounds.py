@@ -92,7 +92,7 @@ class Bench:
             raise LabError("expected every host as a voting member, found:\n" + "\n".join(listed))
         for host in self.lab.hosts:
             with closing(kubernetes.api(self.lab, host, timeout=30)) as client:
-                found = client.config_maps()
+                served = client.config_maps()
                 client.create_config_map(f"through-{host.short}", "accepted")
-            if missing := [name for name, one in self.objects.items() if found.get(name) != one]:
+            if missing := [name for name, written in self.objects.items() if served.get(name) != written]:
                 raise LabError(f"the API server on {host.name} lacks acknowledged objects: {', '.join(missing[:20])}")

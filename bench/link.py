@@ -30,10 +30,10 @@ class Distance:
 
 def parse_distance(text: str) -> Distance:
     """Parse the value of `--link`, for argparse."""
-    found = re.fullmatch(r"(\d+)ms(?:,(\d+)Mbit)?", text)
-    if not found:
+    match = re.fullmatch(r"(\d+)ms(?:,(\d+)Mbit)?", text)
+    if not match:
         raise argparse.ArgumentTypeError(f"{text}: must be a round trip and a bandwidth, such as 80ms,50Mbit")
-    return Distance(int(found[1]) / 1000, int(found[2] or 0))
+    return Distance(int(match[1]) / 1000, int(match[2] or 0))
 
 
 def add_link_option(parser: argparse.ArgumentParser) -> None:

@@ -41,7 +41,7 @@ def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bo
                 kinds = (ENTRY, STATE) * count if commits else (ENTRY,) * count
                 sums = list(accumulate(bodies, lambda before, body: crc32c(body, before), initial=crc))[1:]
                 crc = sums[-1]
-                file.write(b"".join(_frame(_record(*one)) for one in zip(kinds, sums, bodies, strict=True)))
+                file.write(b"".join(_frame(_record(*fields)) for fields in zip(kinds, sums, bodies, strict=True)))
     return index
 
 

@@ -49,13 +49,13 @@ def of_group(group: str) -> Samples:
 
     def read() -> int:
         nonlocal highest
-        found = _address_spaces(_pids(processes))
-        total = sum(one.get("VmRSS", 0) for one in found)
+        spaces = _address_spaces(_pids(processes))
+        total = sum(space.get("VmRSS", 0) for space in spaces)
         if total > highest:  # between fork and exec, a child appears to be as large as its parent
             time.sleep(0.005)
             total = min(total, _sum("VmRSS", _pids(processes)))
         # The kernel's high-water mark shows a peak that fell between two samples.
-        mark = max((one.get("VmHWM", 0) for one in found), default=0)
+        mark = max((space.get("VmHWM", 0) for space in spaces), default=0)
         value = max(total, mark) if mark > highest else total
         highest = max(highest, value)
         return value
@@ -84,12 +84,12 @@ def _pids(processes: Path) -> list[str]:
 
 
 def _sum(field: str, pids: Iterable[str]) -> int:
-    return sum(one.get(field, 0) for one in _address_spaces(pids))
+    return sum(space.get(field, 0) for space in _address_spaces(pids))
 
 
 def _address_spaces(pids: Iterable[str]) -> list[dict[str, int]]:
     """Return the sizes of each address space. Until its exec, a child of vfork reports exactly those of its parent."""
-    return list({tuple(one.items()): one for one in map(_status, pids)}.values())
+    return list({tuple(status.items()): status for status in map(_status, pids)}.values())
 
 
 def _status(pid: str) -> dict[str, int]:

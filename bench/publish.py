@@ -44,13 +44,13 @@ def merge(results: Sequence[Mapping[str, Any]]) -> dict[str, Series]:
     for result in results:
         machine = f"{result['machine']['cores']} cores and {result['machine']['memory'] / 2**30:.0f} GiB"
         setup = f"etcd {result['etcd']}, {result['members']} members, on {machine}"
-        for one in result["sizes"]:
-            if not one["figures"]:
+        for measurement in result["sizes"]:
+            if not measurement["figures"]:
                 raise ValueError("a result of --no-baseline has nothing to compare")
-            setups.setdefault(setup, {})[one["case"], one["name"], one["link"]] = one
+            setups.setdefault(setup, {})[measurement["case"], measurement["name"], measurement["link"]] = measurement
     return {
-        setup: dict(sorted(found.items(), key=lambda one: (list(CASES).index(one[1]["case"]), one[1]["keys"])))
-        for setup, found in setups.items()
+        setup: dict(sorted(series.items(), key=lambda row: (list(CASES).index(row[1]["case"]), row[1]["keys"])))
+        for setup, series in setups.items()
     }
 
 
@@ -67,7 +67,7 @@ def with_results(page: str, setups: Mapping[str, Series]) -> str:
 def _table(setup: str, series: Series) -> str:
     rows: list[tuple[str, ...]] = [HEADING, ("---",) * 3 + ("---:",) * (len(HEADING) - 3)]
     for (case, size, link), result in series.items():
-        figures = {one["name"]: Figure(**one) for one in result["figures"]}
+        figures = {figure["name"]: Figure(**figure) for figure in result["figures"]}
         times = []
         for figure in (figures["first_write"], figures["seconds"]):
             times += [f"**{figure.runbook:.0f} s**", f"{figure.floor:.0f} s"]
@@ -77,10 +77,10 @@ def _table(setup: str, series: Series) -> str:
 
 
 def _describe_received(result: Mapping[str, Any]) -> str:
-    traffic = [one["runbook"]["traffic"] for one in result["rounds"]]
+    traffic = [round_["runbook"]["traffic"] for round_ in result["rounds"]]
     if not all(traffic):
         return "-"
-    return f"{statistics.median(one['received'] for one in traffic) / 1e6:.0f} MB"
+    return f"{statistics.median(counters['received'] for counters in traffic) / 1e6:.0f} MB"
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -57,11 +57,11 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     if arguments.no_baseline:
         return 0
     say(f"\n{'':57}{'bare':>10}{'Requorum':>12}{'ratio':>8}  target")
-    for one in result["sizes"]:
-        for figure in one["figures"]:
-            say(f"{one['case']:11}{one['name']:>10}  {_format(Figure(**figure))}")
-    is_met = all(figure["is_met"] for one in result["sizes"] for figure in one["figures"])
-    if small := [one for one in result["sizes"] if one["sealing_seconds"]]:
+    for measurement in result["sizes"]:
+        for figure in measurement["figures"]:
+            say(f"{measurement['case']:11}{measurement['name']:>10}  {_format(Figure(**figure))}")
+    is_met = all(figure["is_met"] for measurement in result["sizes"] for figure in measurement["figures"])
+    if small := [measurement for measurement in result["sizes"] if measurement["sealing_seconds"]]:
         is_met &= _measure_overheads(lab, small[0], result)
         command.write_result(arguments, result)
     return 0 if is_met else 1
@@ -88,18 +88,21 @@ class _Session:
         numbers: dict[str, Any]
         if self._arguments.no_baseline:
             legs = [self._checkouts() for _ in range(count)]
-            numbers = {"rounds": [{"runbook": asdict(one)} for one in legs], "figures": []}
+            numbers = {"rounds": [{"runbook": asdict(leg)} for leg in legs], "figures": []}
         else:
             rounds = list(in_turns(self._floor, self._checkouts, count))
-            legs = [one.runbook for one in rounds]
+            legs = [round_.runbook for round_ in rounds]
             figures = targets.figures(self._size, rounds, self._bench.case, is_far=bool(self._arguments.link))
-            numbers = {"rounds": [asdict(one) for one in rounds], "figures": [asdict(one) for one in figures]}
-            bare = min((one.floor for one in rounds), key=lambda one: one.seconds)
+            numbers = {
+                "rounds": [asdict(round_) for round_ in rounds],
+                "figures": [asdict(figure) for figure in figures],
+            }
+            bare = min((round_.floor for round_ in rounds), key=lambda leg: leg.seconds)
             print_table(f"The bare commands at {self._size.name}, in their quickest round:", bare.spent)
-        ours = min(legs, key=lambda one: one.seconds)
+        ours = min(legs, key=lambda leg: leg.seconds)
         print_table(f"Requorum at {self._size.name}, in its quickest round:", ours.spent)
         if self._other_legs:
-            numbers["against"] = [asdict(one) for one in self._other_legs]
+            numbers["against"] = [asdict(leg) for leg in self._other_legs]
             _compare(legs, self._other_legs)
         content = self._bench.filled.content
         say(
@@ -158,11 +161,11 @@ def _shown(who: str, leg: RecoveryLeg) -> RecoveryLeg:
 
 
 def _compare(ours: Sequence[RecoveryLeg], others: Sequence[RecoveryLeg]) -> None:
-    print_table("The other checkout, in its quickest round:", min(others, key=lambda one: one.seconds).spent)
+    print_table("The other checkout, in its quickest round:", min(others, key=lambda leg: leg.seconds).spent)
     say("\nThis checkout / the other, in seconds:")
     until_first_write = ("first_write", "cpu_to_first_write", "hosts_cpu_to_first_write")
     for field in (*until_first_write, "without_writes", "full_membership", "seconds", "cpu", "hosts_cpu", "total_cpu"):
-        here, there = ([getattr(one, field) for one in legs] for legs in (ours, others))
+        here, there = ([getattr(leg, field) for leg in legs] for legs in (ours, others))
         this, other = statistics.median(here), statistics.median(there)
         say(
             f"{field:>25}  median {this:.1f} / {other:.1f} = {this / other:.2f}, best {min(here):.1f} / {min(there):.1f}"
@@ -178,7 +181,7 @@ def _format(figure: Figure) -> str:
 def _measure_overheads(lab: Lab, small: dict[str, Any], result: dict[str, Any]) -> bool:
     """Add the costs that do not depend on the data to `result`, and return whether they are within their limits."""
     sealing = small["sealing_seconds"]
-    totals = [one["runbook"]["seconds"] for one in small["rounds"]]
+    totals = [round_["runbook"]["seconds"] for round_ in small["rounds"]]
     share = statistics.median(spent / total for spent, total in zip(sealing, totals, strict=True))
     say(
         f"\nsealing and reports take {statistics.median(sealing):.2f} s, "

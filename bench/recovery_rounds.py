@@ -213,9 +213,9 @@ class Bench:
         lab, hosts = self.lab, self._members
         lab.wait_healthy(hosts, within=15)
         with closing(lab.client(self._survivor)) as client:
-            members = [json.loads(one) for one in client.members()]
+            members = [json.loads(member) for member in client.members()]
             revision = client.revision()
-        voters = {one.get("name") for one in members if not one.get("isLearner")}
+        voters = {member.get("name") for member in members if not member.get("isLearner")}
         if len(members) != len(hosts) or voters != {host.etcd_name for host in hosts}:
             raise LabError(f"expected every host with power as a voting member, found {members}")
         if bumps != (revision > MARGIN):
@@ -229,9 +229,9 @@ class Bench:
             with closing(lab.client(host, 30)) as client:
                 lost = writer.missing(acknowledged, client.read_all(prefix=writes.PREFIX.encode()))
             differences = self.filled.differences(host, with_hash=has_original_hash)
-            return [*differences, *(f"{host.name}: {one}" for one in lost)]
+            return [*differences, *(f"{host.name}: {loss}" for loss in lost)]
 
-        return tuple(error for found in in_parallel(errors, hosts) for error in found)
+        return tuple(error for host_errors in in_parallel(errors, hosts) for error in host_errors)
 
 
 def _require_data(leg: RecoveryLeg) -> RecoveryLeg:

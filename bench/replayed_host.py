@@ -75,13 +75,13 @@ class ReplayedHost(paramiko.ServerInterface):
     def _answer(self, channel: paramiko.Channel, command: bytes) -> None:
         with suppress(OSError, EOFError):
             stdin = b"" if _NO_INPUT in command else channel.makefile("rb").read()
-            key, found = _MARK.sub(b"", command + stdin), _MARK.search(command)
+            key, match = _MARK.sub(b"", command + stdin), _MARK.search(command)
             if self.is_recording:
                 response = self._responses[key] = self._record(command, stdin)
             else:
                 response = self._responses.get(key, _Response(b"", b"this command was not recorded", 1, 0.1))
                 time.sleep(response.seconds)
-            mark = found[0] if found else b""
+            mark = match[0] if match else b""
             channel.sendall(_with_mark(response.stdout, mark))
             channel.sendall_stderr(_with_mark(response.stderr, mark))
             channel.send_exit_status(response.exit)
@@ -101,6 +101,6 @@ def _with_mark(output: bytes, mark: bytes) -> bytes:
     for line in _MARK.sub(mark, output).split(b"\n"):
         fields = line.split(b":")
         if len(fields) == 5 and fields[0] == mark:
-            fields[2:4] = (base64.b64encode(_MARK.sub(mark, base64.b64decode(one))) for one in fields[2:4])
+            fields[2:4] = (base64.b64encode(_MARK.sub(mark, base64.b64decode(field))) for field in fields[2:4])
         lines.append(b":".join(fields))
     return b"\n".join(lines)

@@ -39,21 +39,21 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     say(f"\nsnapshot: {size / 1e6:.0f} MB, {bench.keys:,} values of {VALUE_BYTES:,} bytes")
     say("\nround   load   bare    load  Requorum   cpu   ratio")
     rounds = []
-    for number, one in enumerate(in_turns(bench.floor, bench.runbook, arguments.rounds)):
-        rounds.append(one)
-        bare, ours = one.floor, one.runbook
+    for number, round_ in enumerate(in_turns(bench.floor, bench.runbook, arguments.rounds)):
+        rounds.append(round_)
+        bare, ours = round_.floor, round_.runbook
         say(
             f"{number + 1:5}  {bare.load:5.2f}  {bare.seconds:5.1f}"
-            f"   {ours.load:5.2f}  {ours.seconds:8.1f}  {ours.cpu:4.1f}  {one.ratio():6.2f}"
+            f"   {ours.load:5.2f}  {ours.seconds:8.1f}  {ours.cpu:4.1f}  {round_.ratio():6.2f}"
         )
     ratio = median_ratio(rounds)
     say(f"median ratio {ratio:.2f} (limit {RATIO} at 200 MB)")
-    quickest = min(rounds, key=lambda one: one.runbook.seconds)
+    quickest = min(rounds, key=lambda round_: round_.runbook.seconds)
     command.print_table("The bare commands on the first host, in Requorum's quickest round:", quickest.floor.spent)
     command.print_table(
         "Requorum in that round (the time on the hosts is the sum over all hosts):", quickest.runbook.spent
     )
-    result = {"bytes": size, "keys": bench.keys, "ratio": ratio, "rounds": [asdict(one) for one in rounds]}
+    result = {"bytes": size, "keys": bench.keys, "ratio": ratio, "rounds": [asdict(round_) for round_ in rounds]}
     command.write_result(arguments, result)
     return 0 if ratio <= RATIO else 1
 
@@ -87,16 +87,16 @@ def _compare(
 ) -> int:
     say(f"\nround   load   plain    load  {name}   ratio")
     rounds = []
-    for number, one in enumerate(in_turns(plain, salvage, arguments.rounds), 1):
-        rounds.append(one)
-        legs = "   ".join(f"{leg.load:5.2f}  {leg.seconds:6.1f}" for leg in (one.floor, one.runbook))
-        say(f"{number:5}  {legs}  {one.ratio():6.2f}")
-    ratio, memory = median_ratio(rounds), max(one.runbook.memory for one in rounds)
+    for number, round_ in enumerate(in_turns(plain, salvage, arguments.rounds), 1):
+        rounds.append(round_)
+        legs = "   ".join(f"{leg.load:5.2f}  {leg.seconds:6.1f}" for leg in (round_.floor, round_.runbook))
+        say(f"{number:5}  {legs}  {round_.ratio():6.2f}")
+    ratio, memory = median_ratio(rounds), max(round_.runbook.memory for round_ in rounds)
     say(f"median ratio {ratio:.2f} (limit {SALVAGE_RATIO} at 2 GB)")
     say(f"peak memory on the control node {memory / 1e6:.0f} MB (limit {SALVAGE_MEMORY[name] / 1e6:.0f} MB)")
-    command.print_table(f"The quickest {name}:", min(rounds, key=lambda one: one.runbook.seconds).runbook.spent)
+    command.print_table(f"The quickest {name}:", min(rounds, key=lambda round_: round_.runbook.seconds).runbook.spent)
     result = {**facts, "ratio": ratio, "memory": memory}
-    command.write_result(arguments, {**result, "rounds": [asdict(one) for one in rounds]})
+    command.write_result(arguments, {**result, "rounds": [asdict(round_) for round_ in rounds]})
     return 0 if ratio <= SALVAGE_RATIO and memory <= SALVAGE_MEMORY[name] else 1
 
 

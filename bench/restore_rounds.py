@@ -77,7 +77,7 @@ class Bench:
     def _verify(self) -> None:
         """Require one new, healthy cluster in which every member has the snapshot's data."""
         self.lab.wait_healthy(within=writer.CATCH_UP)
-        found = in_parallel(self._inspect, self.lab.hosts)
-        ids, contents = ({one[part] for one in found} for part in (0, 1))
+        members = in_parallel(self._inspect, self.lab.hosts)
+        ids, contents = ({member[part] for member in members} for part in (0, 1))
         if len(ids) != 1 or self._cluster_id in ids or contents != {self._content}:
-            raise LabError(f"expected one new cluster with key count and hash {self._content}, found {found}")
+            raise LabError(f"expected one new cluster with key count and hash {self._content}, found {members}")

@@ -58,7 +58,7 @@ def in_turns(floor: Callable[[], AnyLeg], runbook: Callable[[], AnyLeg], rounds:
 
 def median_ratio(rounds: Sequence[Round[AnyLeg]], figure: str = "seconds") -> float:
     """Return the median of the rounds' ratios."""
-    return statistics.median(one.ratio(figure) for one in rounds)
+    return statistics.median(round_.ratio(figure) for round_ in rounds)
 
 
 def settle() -> float:

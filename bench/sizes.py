@@ -36,12 +36,12 @@ class Size:
 
 def parse(text: str) -> Size:
     """Parse a number of keys or the size of a database, for argparse."""
-    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([MG]B)|(\d+)(?: ?KEYS)?", text.upper())
-    if found and found[3]:
-        size = Size(f"{int(found[3])} keys", int(found[3]))
-    elif found:
-        size = Size(f"{found[1]} {found[2]}", round(float(found[1]) * _UNITS[found[2]] / STORED_BYTES))
-    if not found or size.keys < 1:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?) ?([MG]B)|(\d+)(?: ?KEYS)?", text.upper())
+    if match and match[3]:
+        size = Size(f"{int(match[3])} keys", int(match[3]))
+    elif match:
+        size = Size(f"{match[1]} {match[2]}", round(float(match[1]) * _UNITS[match[2]] / STORED_BYTES))
+    if not match or size.keys < 1:
         raise argparse.ArgumentTypeError(
             f"{text}: must be a number of keys, such as 200, or a size, such as 200MB or 2GB"
         )

@@ -74,9 +74,9 @@ def of_journal(entries: Sequence[Entry], began: float, seconds: float) -> list[S
     steps = [part(name, start, ends[name] - start) for name, start in starts.items() if name in ends]
     opened, first, last = _unix_time(entries[0]) - began, steps[0].start, max(ends.values())
     idle, reached = 0.0, first
-    for one in steps:
-        idle += max(0.0, one.start - reached)
-        reached = max(reached, one.start + one.seconds)
+    for step in steps:
+        idle += max(0.0, step.start - reached)
+        reached = max(reached, step.start + step.seconds)
     before = [part(START, 0, opened), part(SURVEY, opened, first - opened)]
     return [*before, *steps, part(END, last, seconds - last), part(BETWEEN, first, idle)]
 
@@ -84,9 +84,9 @@ def of_journal(entries: Sequence[Entry], began: float, seconds: float) -> list[S
 def with_peaks(parts: Iterable[Spent], field: str, samples: Samples, began: float) -> tuple[Spent, ...]:
     """Return the steps with `field` set to the peak of `samples` during each."""
 
-    def updated(one: Spent) -> Spent:
-        peak = 0 if one.step == BETWEEN else samples.peak(began + one.start, began + one.start + one.seconds)
-        return replace(one, memory=peak) if field == "memory" else replace(one, etcd_memory=peak)
+    def updated(part: Spent) -> Spent:
+        peak = 0 if part.step == BETWEEN else samples.peak(began + part.start, began + part.start + part.seconds)
+        return replace(part, memory=peak) if field == "memory" else replace(part, etcd_memory=peak)
 
     return tuple(map(updated, parts))
 

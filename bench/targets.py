@@ -72,12 +72,12 @@ def figures(
     size: Size, rounds: Sequence[Round[RecoveryLeg]], case: str = EMPTY, *, is_far: bool = False
 ) -> list[Figure]:
     """Compare the rounds with the targets. The limit of the control node's memory applies to every round and link."""
-    found = []
+    compared = []
     for name, title, unit in _FIGURES:
         scale = 1e6 if unit == "MB" else 1
         field = "first_write" if name == _AGAINST_BEST else name
-        floors = [getattr(one.floor, field) / scale for one in rounds]
-        runbooks = [getattr(one.runbook, field) / scale for one in rounds]
+        floors = [getattr(round_.floor, field) / scale for round_ in rounds]
+        runbooks = [getattr(round_.runbook, field) / scale for round_ in rounds]
         if name == _AGAINST_BEST:
             floors = [min(floors)] * len(rounds)
         ratios = [runbook / floor for runbook, floor in zip(runbooks, floors, strict=True)]
@@ -85,6 +85,6 @@ def figures(
         limit = None if is_far else _limits(size, case).get(name)
         target, is_met = ("", True) if limit is None else (f"{limit:.2f} ×", ratio <= limit)
         if name == "memory":
-            target, is_met = f"{MEMORY / scale:.0f} MB", all(one.runbook.memory <= MEMORY for one in rounds)
-        found.append(Figure(name, title, unit, bare, ours, ratio, min(ratios), max(ratios), target, is_met))
-    return found
+            target, is_met = f"{MEMORY / scale:.0f} MB", all(round_.runbook.memory <= MEMORY for round_ in rounds)
+        compared.append(Figure(name, title, unit, bare, ours, ratio, min(ratios), max(ratios), target, is_met))
+    return compared

@@ -53,7 +53,7 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         lab = Lab.up(spec, say=say)
         for loss, times in seconds.items():
             folders = (Path(mkdtemp(prefix=f"{topology}-{loss}-", dir=reports)) for _ in range(arguments.rounds))
-            times[topology] = [_recover(lab, loss, one) for one in folders]
+            times[topology] = [_recover(lab, loss, round_folder) for round_folder in folders]
             median = statistics.median(times[topology])
             ratio = median / statistics.median(times[BASELINE])
             say(f"{topology}, {loss}: {median:.1f} s without restarts, {ratio:.2f} × {BASELINE} (limit {RATIO})")

@@ -57,9 +57,9 @@ class Bench:
         self._lab.etcdctl(self._host, "del", "--prefix", _PREFIX)
         load, done = settle(), undelete()
         with closing(self._lab.client(self._host)) as client:
-            found = {key: one.value for key, one in client.read_all(prefix=_PREFIX.encode()).items()}
-        if found != self._values:
-            raise LabError(f"the {len(found)} keys that came back differ from the {len(self._values)} deleted ones")
+            restored = {key: stored.value for key, stored in client.read_all(prefix=_PREFIX.encode()).items()}
+        if restored != self._values:
+            raise LabError(f"the {len(restored)} keys that came back differ from the {len(self._values)} deleted ones")
         return Leg(done.seconds, done.cpu, done.memory.peak(), load, ())
 
 
@@ -77,12 +77,12 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     bench.check()  # The first run also compiles Python's bytecode.
     rounds, shares = [], []
     say("\nround    script     check     limit  Requorum")
-    for number, one in enumerate(in_turns(bench.floor, bench.requorum, arguments.rounds), 1):
+    for number, round_ in enumerate(in_turns(bench.floor, bench.requorum, arguments.rounds), 1):
         check = bench.check()
-        limit = RATIO * one.floor.seconds + check
-        rounds.append({**asdict(one), "check": check})
-        shares.append(one.runbook.seconds / limit)
-        say(f"{number:5}{one.floor.seconds:10.1f}{check:10.1f}{limit:10.1f}{one.runbook.seconds:10.1f}")
+        limit = RATIO * round_.floor.seconds + check
+        rounds.append({**asdict(round_), "check": check})
+        shares.append(round_.runbook.seconds / limit)
+        say(f"{number:5}{round_.floor.seconds:10.1f}{check:10.1f}{limit:10.1f}{round_.runbook.seconds:10.1f}")
     share = statistics.median(shares)
     say(f"Requorum takes {share:.2f} times the limit (median)")
     command.write_result(arguments, {"share_of_limit": share, "rounds": rounds})
