@@ -76,7 +76,7 @@ def prune(
     """
     unread = {} if unread is None else unread
     listed = store.backups(unread=unread)
-    older = [one for one in listed if max(unread, default="") < one.location.name < new.location.name]
+    older = [backup for backup in listed if max(unread, default="") < backup.location.name < new.location.name]
     own_ids = {new.manifest.cluster_id, *new.manifest.predecessors}
     kept, pruned = [new], Pruned()
     checked = {new.location: True}
@@ -122,10 +122,10 @@ def prune(
             continue
         kept.append(backup)
     pruned.warnings += [
-        f"{one.location.name} was not removed: it is of cluster {one.manifest.cluster_id}, and nothing shows that "
+        f"{backup.location.name} was not removed: it is of cluster {backup.manifest.cluster_id}, and nothing shows that "
         f"cluster {new.manifest.cluster_id} has replaced that one. {_MOVE_IT}"
-        for one in older[keep - 1 :]
-        if one.manifest.cluster_id not in own_ids
+        for backup in older[keep - 1 :]
+        if backup.manifest.cluster_id not in own_ids
     ]
     return pruned
 

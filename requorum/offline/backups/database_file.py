@@ -133,7 +133,9 @@ class Database:
         db = self.summary
         may_be_behind = db and not self.has_checksum and (not has_wal or db.revision <= db.compact_revision + 1)
         findings = self.list_findings(0) if may_be_behind or self.begins_late else ()
-        return self.damage or next((one.sentence for one in findings if one.starts and one.may_have_lost_keys), "")
+        return self.damage or next(
+            (finding.sentence for finding in findings if finding.starts and finding.may_have_lost_keys), ""
+        )
 
 
 def inspect_database(
@@ -145,41 +147,41 @@ def inspect_database(
     unless `with_usage` is turned off to save time.
     """
     size, image = os.fstat(file.fileno()).st_size, FileImage(file)
-    found = Database(image, size, has_checksum=not is_member and has_checksum(image, size))
+    database = Database(image, size, has_checksum=not is_member and has_checksum(image, size))
     try:
         meta = newest_meta(image[:HEAD])
     except DataError:
-        found.damage = NO_META if size else "The database is empty."
-        return found
+        database.damage = NO_META if size else "The database is empty."
+        return database
     needed, body = meta.pages * meta.page_size, size - size % BLOCK
     with ThreadPoolExecutor(max_workers=1) as pool:
-        hashed = pool.submit(hash_image, image, body, size) if found.has_checksum or for_restore else None
+        hashed = pool.submit(hash_image, image, body, size) if database.has_checksum or for_restore else None
         if not hashed:
             pool.submit(_read_ahead, file, min(size, needed))
         try:
-            found.store = store = SnapshotStore(image)
-            found.etcd_version = store.etcd_version
+            database.store = store = SnapshotStore(image)
+            database.etcd_version = store.etcd_version
             if size >= needed:
-                _check_contents(found, store, for_restore=for_restore, with_usage=with_usage)
+                _check_contents(database, store, for_restore=for_restore, with_usage=with_usage)
         except BrokenHistoryError as error:
-            found.damage, found.starts = f"The database has stale or misplaced pages: {error}.", "unsafe"
+            database.damage, database.starts = f"The database has stale or misplaced pages: {error}.", "unsafe"
         except DataError as error:
-            found.damage = f"The database cannot be read: {error}."
-    found.sha256, is_matching = hashed.result() if hashed else ("", False)
+            database.damage = f"The database cannot be read: {error}."
+    database.sha256, is_matching = hashed.result() if hashed else ("", False)
     if size < needed:
-        found.damage = f"The database is truncated: it has {size:,} of {needed:,} bytes."
-    elif found.has_checksum and not is_matching:
-        found.damage = f"The snapshot does not match the checksum at its end. {found.damage}".strip()
-        found.starts = "no"
+        database.damage = f"The database is truncated: it has {size:,} of {needed:,} bytes."
+    elif database.has_checksum and not is_matching:
+        database.damage = f"The snapshot does not match the checksum at its end. {database.damage}".strip()
+        database.starts = "no"
     if not has_both_metas(image[:HEAD]):
-        found.flaws.append(
+        database.flaws.append(
             Finding("One meta page is unreadable, so the database may lack its last transaction.", "yes")
         )
-    if found.has_checksum and size > body + CHECKSUM_BYTES:
-        found.flaws.append(Finding("Something was appended to the snapshot, after its checksum.", "no"))
-    elif size > body and not (found.has_checksum or is_member):  # etcd ignores whatever follows the last page
-        found.flaws.append(Finding("The end of the file is missing, or something was appended to it.", "no"))
-    return found
+    if database.has_checksum and size > body + CHECKSUM_BYTES:
+        database.flaws.append(Finding("Something was appended to the snapshot, after its checksum.", "no"))
+    elif size > body and not (database.has_checksum or is_member):  # etcd ignores whatever follows the last page
+        database.flaws.append(Finding("The end of the file is missing, or something was appended to it.", "no"))
+    return database
 
 
 def _measure(database: Database, store: SnapshotStore) -> Verified:
@@ -199,18 +201,18 @@ def _measure(database: Database, store: SnapshotStore) -> Verified:
     return verified
 
 
-def _check_contents(found: Database, store: SnapshotStore, *, for_restore: bool, with_usage: bool) -> None:
+def _check_contents(database: Database, store: SnapshotStore, *, for_restore: bool, with_usage: bool) -> None:
     if with_usage and not for_restore:
-        verified = _measure(found, store)
+        verified = _measure(database, store)
     else:
         verified = store.verify(with_index=for_restore)
-        found.counted_keys = verified.records.count_keys()
-    found.used_pages = verified.pages.used
-    found.begins_late = verified.records.begins_late
+        database.counted_keys = verified.records.count_keys()
+    database.used_pages = verified.pages.used
+    database.begins_late = verified.records.begins_late
     try:
         verified.pages.check_freelist()
     except DataError as error:
-        found.flaws.append(Finding(f"The list of free pages is damaged: {error}.", "no"))
+        database.flaws.append(Finding(f"The list of free pages is damaged: {error}.", "no"))
 
 
 def has_checksum(image: FileImage, size: int) -> bool:
@@ -280,8 +282,8 @@ class FreePages:
             with suppress(DataError):  # A leaf's overflow pages may have been reused.
                 for _, revision, record in items:
                     key = zlib.crc32(user_key(record))
-                    if not key % stride and (found := revision_of(revision))[0] <= up_to:
-                        newest[key] = max(found, newest.get(key, found))
+                    if not key % stride and (version := revision_of(revision))[0] <= up_to:
+                        newest[key] = max(version, newest.get(key, version))
         lost = {key for key, (_, is_tombstone) in newest.items() if not is_tombstone}
         # After a mass deletion, later writes overwrite some of the tombstones. The remaining ones explain those keys.
         harmless = max(harmless, (len(newest) - len(lost)) * stride)
@@ -301,5 +303,5 @@ class FreePages:
                 if own == number and flags == LEAF and count and overflow * size < _MAX_LEAF_BYTES:
                     data = self._image[number * size : (number + 1 + overflow) * size] if overflow else data
                     with suppress(DataError):
-                        if items := [one for one in page(data, number).items() if _is_revision(one[1])]:
+                        if items := [item for item in page(data, number).items() if _is_revision(item[1])]:
                             yield items

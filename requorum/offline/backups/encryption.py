@@ -190,9 +190,9 @@ def decrypt(source: IO[bytes], write: Callable[[bytes], object], identities: Seq
     """
     age = import_age()
     streams = _Streams(source, write)
-    unsupported = [one for one in identities if isinstance(one, IdentityError)]
+    unsupported = [identity for identity in identities if isinstance(identity, IdentityError)]
     try:
-        age.decrypt_io(streams, streams, [one for one in identities if one not in unsupported])
+        age.decrypt_io(streams, streams, [identity for identity in identities if identity not in unsupported])
     except (age.DecryptError, OSError) as error:
         if streams.error is None and "No matching keys" in str(error):
             raise (unsupported[0] if unsupported else IdentityError("none of the given keys decrypts it")) from None

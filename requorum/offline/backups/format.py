@@ -266,21 +266,21 @@ class Backup:
         Without `hashes`, only the sizes are compared. With `raises`, any OSError except that of a missing file is
         raised, because an unreachable store says nothing about the backup.
         """
-        found = []
+        faults = []
         for name in names or self.manifest.files:
             path, expected = self.location / name, self.manifest.files[name]
             try:
                 if (size := self.folder.size(name)) != expected.size:
-                    found.append(f"{path} has {size} bytes, but the manifest lists {expected.size}.")
+                    faults.append(f"{path} has {size} bytes, but the manifest lists {expected.size}.")
                 elif hashes:
                     with self.folder.open(name) as stream:
                         if sha256_of(stream) != expected.sha256:
-                            found.append(f"{path} does not have the SHA-256 that the manifest lists.")
+                            faults.append(f"{path} does not have the SHA-256 that the manifest lists.")
             except OSError as error:
                 if raises and error.errno != errno.ENOENT:
                     raise
-                found.append(f"{path} cannot be read: {error.strerror}.")
-        return found
+                faults.append(f"{path} cannot be read: {error.strerror}.")
+        return faults
 
 
 def directory_name(cluster: str, taken_at: datetime) -> str:
@@ -316,7 +316,7 @@ def parse_manifest(text: str) -> Manifest:
             raise ValueError(f"`recipients` does not agree with format {fields['format']}")
         if set(map(manifest.stored_name, manifest.contents)) != set(manifest.files):
             raise ValueError("`files` and `plain` do not list the same files")
-        if not all(re.fullmatch("[0-9a-f]{1,16}", one) for one in manifest.member_ids):
+        if not all(re.fullmatch("[0-9a-f]{1,16}", member_id) for member_id in manifest.member_ids):
             raise ValueError("`member_ids` are not hexadecimal")
         return manifest
     except KeyError as error:

@@ -48,9 +48,9 @@ class KeyValue:
     @classmethod
     def of(cls, record: bytes) -> KeyValue:
         """Decode a stored record. Raises DataError."""
-        found = parse(record)
-        number = found.number
-        return cls(found.bytes(1), number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+        message = parse(record)
+        number = message.number
+        return cls(message.bytes(1), number(2), number(3), number(4), message.bytes(5), signed(number(6)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,7 @@ class SnapshotStore:
     def etcd_version(self) -> str:
         """The newest release that the cluster or the storage format is recorded with, such as `3.5`; empty if none."""
         recorded = (self._find(b"cluster", b"clusterVersion"), self._find(b"meta", b"storageVersion"))
-        return shown(max((release_of(one.decode(errors="replace")) for one in recorded if one), default=()))
+        return shown(max((release_of(version.decode(errors="replace")) for version in recorded if version), default=()))
 
     def _find(self, bucket: bytes, key: bytes) -> bytes:
         """Return a value in a small bucket; empty if there is none."""
@@ -138,7 +138,7 @@ class SnapshotStore:
     def is_kubernetes(self) -> bool:
         """Whether any key is one that a Kubernetes API server writes."""
         first = map(self._index.locations.first, KUBERNETES_PREFIXES)
-        return any(one and one.key.startswith(KUBERNETES_PREFIXES) for one in first)
+        return any(location and location.key.startswith(KUBERNETES_PREFIXES) for location in first)
 
     @property
     def is_k3s(self) -> bool:
@@ -151,8 +151,8 @@ class SnapshotStore:
         for location in self._index.locations.matching(MEMBERS, b"/config"):
             finder.add_key(location.key, self._read(location).value)
         for key in finder.wanted_keys:
-            for one in self.between(key, key + b"\0"):
-                finder.add_key(key, one.value)
+            for key_value in self.between(key, key + b"\0"):
+                finder.add_key(key, key_value.value)
         return finder.clusters
 
     @property
@@ -170,8 +170,8 @@ class SnapshotStore:
         if index.records == self.key_count:
             return index.records_hash, index.records_hash
         is_newest, bump = bytearray(index.records), self._bump_record
-        for one in index.locations.between():
-            is_newest[one.number] = 1
+        for location in index.locations.between():
+            is_newest[location.number] = 1
         stored = live = crc32c(_KEYS)
         for number, (_, revision, record) in enumerate(scan(self._image, self._meta, self._buckets[_KEYS])):
             if is_newest[number] or revision_of(revision)[0] > self.db.compact_revision:
@@ -194,7 +194,7 @@ class SnapshotStore:
 
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""
-        return ((one.key, one.size) for one in self._index.locations.between(b"\0"))
+        return ((location.key, location.size) for location in self._index.locations.between(b"\0"))
 
     def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:
         """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty bound is no bound."""
@@ -212,7 +212,7 @@ class SnapshotStore:
 
     @cached_property
     def _index(self) -> _Index:
-        return self._build_index((one, one.items()) for one in leaves(self._image, self._meta, self._buckets[_KEYS]))
+        return self._build_index((leaf, leaf.items()) for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]))
 
     def _build_index(self, pages: Iterable[tuple[Page, list[Item]]]) -> _Index:
         count, crc, last = 0, crc32c(_KEYS), 0
@@ -220,7 +220,7 @@ class SnapshotStore:
         def records() -> Iterator[tuple[bytes, int, int, int]]:
             nonlocal count, crc, last
             for leaf, stored in pages:
-                items = [one for one in stored if revision_of(one[1])[0] <= self._up_to] if self._up_to else stored
+                items = [item for item in stored if revision_of(item[1])[0] <= self._up_to] if self._up_to else stored
                 for place, (_, revision, record) in enumerate(items, leaf.id << _INDEX_BITS):
                     is_tombstone = len(revision) != 17 and revision_of(revision)[1]
                     yield user_key(record), count, place, -1 if is_tombstone else len(record)

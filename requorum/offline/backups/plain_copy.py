@@ -110,6 +110,6 @@ def _decrypt(source: IO[bytes], file: IO[bytes], label: str, keys: Sequence[Path
         remedy = f"Name the file with the private key: `--identity {KEY_FILE}`."
         if recipients:
             remedy += " It must belong to one of these public keys:"
-            remedy += "".join(f"\n  {printable(one)}" for one in recipients)
+            remedy += "".join(f"\n  {printable(recipient)}" for recipient in recipients)
         summary = f"{label} is encrypted, and {error}."
         raise SnapshotError(Problem("snapshot-encrypted", "", summary, error.advice or remedy)) from None

@@ -73,17 +73,17 @@ def read_file(path: Path, label: str, *, is_predicted: bool = False) -> Snapshot
 
     With `is_predicted`, the caller knows which keys the file must have, so its free pages are not searched for lost ones.
     """
-    with open_database(path, label) as found:
-        if found.damage == NO_META:
+    with open_database(path, label) as database:
+        if database.damage == NO_META:
             summary = f"{label} is not an etcd v3 snapshot or database, or its first pages are damaged."
             raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
-        if fault := found.damage if is_predicted else found.find_fault(has_wal=False):
+        if fault := database.damage if is_predicted else database.find_fault(has_wal=False):
             raise damaged(label, as_clause(fault))
-        if found.flaws:
+        if database.flaws:
             salvage = invocation.subcommand(f"salvage {shlex.quote(label)} -o salvaged.db")
             remedy = f"Its keys are readable. To write them to a new snapshot, run:\n  {salvage}"
-            raise damaged(label, as_clause(found.flaws[0].sentence), remedy if label == str(path) else _SALVAGE)
-        return describe(found, path, label)
+            raise damaged(label, as_clause(database.flaws[0].sentence), remedy if label == str(path) else _SALVAGE)
+        return describe(database, path, label)
 
 
 @contextmanager
@@ -103,31 +103,31 @@ def as_clause(sentence: str) -> str:
     return sentence[0].lower() + sentence[1:].removesuffix(".")
 
 
-def describe(found: Database, path: Path, label: str) -> Snapshot:
+def describe(database: Database, path: Path, label: str) -> Snapshot:
     """Describe a database without damage, which `open_database` has opened."""
-    store = cast(SnapshotStore, found.store)
+    store = cast(SnapshotStore, database.store)
     records_hash, live_hash = store.hashes()
     db = store.db
     return Snapshot(
         label=label,
-        size=found.size,
-        sha256=found.sha256,
+        size=database.size,
+        sha256=database.sha256,
         revision=db.revision,
         key_count=store.key_count,
-        has_checksum=found.has_checksum,
+        has_checksum=database.has_checksum,
         modified_at=path.stat().st_mtime,
         is_kubernetes=store.is_kubernetes,
         is_k3s=store.is_k3s,
         patroni=store.patroni,
         auth_enabled=db.auth_enabled,
-        etcd_version=found.etcd_version,
+        etcd_version=database.etcd_version,
         consistent_index=db.consistent_index or 0,
         member_ids=frozenset((*(member.id for member in db.members), *db.removed)),
         records_hash=records_hash,
         live_hash=live_hash,
         last_record=store.last_record,
         local_path=str(path.absolute()),
-        notes=() if found.has_checksum else (f"{label} {_NO_CHECKSUM}",),
+        notes=() if database.has_checksum else (f"{label} {_NO_CHECKSUM}",),
     )
 
 

@@ -59,10 +59,10 @@ def read_any(path: Path, label: str, temporary: Callable[[], Path]) -> Snapshot:
     """
     try:
         with path.open("rb") as file:
-            found, modified = format_of(file.read(HEAD)), path.stat().st_mtime
+            file_format, modified = format_of(file.read(HEAD)), path.stat().st_mtime
     except OSError as error:
         raise unreadable(label, error) from None
-    if found in ("", DATABASE):
+    if file_format in ("", DATABASE):
         return read_file(path, label)
     copy = temporary() / path.name
     name = unpack(path, label, copy)
@@ -176,11 +176,11 @@ class Unpacker:
             remedy = "Copy the file again from where it was saved, or use another one."
             raise SnapshotError(Problem("snapshot-damaged", "", summary, remedy)) from None
 
-    def _load_decompressor(self, found: str) -> ModuleType:
+    def _load_decompressor(self, compression: str) -> ModuleType:
         try:
-            module = importlib.import_module(DECOMPRESSORS[found])
+            module = importlib.import_module(DECOMPRESSORS[compression])
         except ImportError:
-            reason = f"the control node's Python lacks the module {DECOMPRESSORS[found]}, which reads {found} files"
+            reason = f"the control node's Python lacks the module {DECOMPRESSORS[compression]}, which reads {compression} files"
             raise not_unpacked(self.label, reason) from None
         own = (getattr(module, name) for name in ("LZMAError", "ZstdError") if hasattr(module, name))
         self.errors = tuple({*self.errors, *own})
@@ -201,15 +201,15 @@ class Unpacker:
 
     def _read_layer(self, source: IO[bytes], name: str, depth: int) -> Iterator[tuple[Path, bytes]]:
         raw = _Stream(source, self._check)
-        found, stream = format_of(raw.head), io.BufferedReader(raw)
+        file_format, stream = format_of(raw.head), io.BufferedReader(raw)
         if to := self.select(name, raw.head):
             yield to, b""  # an empty file is created too
             while block := stream.read(_BLOCK):
                 yield to, block
-        elif found in DECOMPRESSORS and depth < _MAX_LAYERS:
-            with self._load_decompressor(found).open(stream) as content:
+        elif file_format in DECOMPRESSORS and depth < _MAX_LAYERS:
+            with self._load_decompressor(file_format).open(stream) as content:
                 yield from self._read_layer(content, name, depth + 1)
-        elif found == "tar" and depth < _MAX_LAYERS:
+        elif file_format == "tar" and depth < _MAX_LAYERS:
             with tarfile.open(fileobj=stream, mode="r|") as archive:
                 for entry in archive:
                     self._count_entry(entry.size)
@@ -262,7 +262,9 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
             others = [f"--restore {shlex.quote(str(path))}" for path in archives if path != archive]
             remedy = "\n".join(["To restore other data of this run, which may be older, name its archive:", *others])
             raise SnapshotError(replace(error.problem, remedy=remedy) if others else error.problem) from None
-        usable.sort(key=lambda one: (one.revision, one.has_checksum, one.consistent_index), reverse=True)
+        usable.sort(
+            key=lambda snapshot: (snapshot.revision, snapshot.has_checksum, snapshot.consistent_index), reverse=True
+        )
         if len(usable) > 1:
             _require_one_history(usable[0], usable[1], archives)
             Path(usable.pop().local_path).unlink()
@@ -275,11 +277,11 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     return replace(newest, notes=(chosen, *left_out, *newest.notes))
 
 
-def _require_one_history(one: Snapshot, other: Snapshot, archives: list[Path]) -> None:
-    with open(one.local_path, "rb") as first, open(other.local_path, "rb") as second:
+def _require_one_history(newest: Snapshot, other: Snapshot, archives: list[Path]) -> None:
+    with open(newest.local_path, "rb") as first, open(other.local_path, "rb") as second:
         relation = relate(State.of(FileImage(first)), State.of(FileImage(second)))
     if relation is Relation.DIFFERENT:
-        summary = f"{one.label} and {other.label} have different histories, so neither is the newer one."
+        summary = f"{newest.label} and {other.label} have different histories, so neither is the newer one."
         options = [f"--restore {shlex.quote(str(path))}" for path in archives]
         remedy = "\n".join(["Name the archive whose history you want to keep:", *options])
         raise SnapshotError(Problem("histories-differ", "", summary, remedy))

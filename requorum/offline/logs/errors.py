@@ -128,9 +128,9 @@ def list_last_messages(log: str) -> tuple[str, ...]:
 
 
 def timed_lines(log: str) -> Iterator[tuple[float, str]]:
-    for found in filter(None, map(_LINE.match, log.splitlines())):
+    for match in filter(None, map(_LINE.match, log.splitlines())):
         with suppress(ValueError):
-            yield datetime.strptime(found[1] + found[2], "%Y-%m-%dT%H:%M:%S%z").timestamp(), found[3]
+            yield datetime.strptime(match[1] + match[2], "%Y-%m-%dT%H:%M:%S%z").timestamp(), match[3]
 
 
 def _shortened(text: str) -> str:

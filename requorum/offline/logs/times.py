@@ -24,9 +24,9 @@ def seconds_between(first: bytes, second: bytes, unknown: float = 0) -> float:
     for pattern, assumed_year, layout in _FORMATS:
         times = []
         for line in (first, second):
-            if found := pattern.search(line[:_PREFIX_BYTES]):
+            if match := pattern.search(line[:_PREFIX_BYTES]):
                 with suppress(ValueError):
-                    times.append(datetime.strptime(assumed_year + b" ".join(found.groups()).decode(), layout))
+                    times.append(datetime.strptime(assumed_year + b" ".join(match.groups()).decode(), layout))
         if times[1:]:
             seconds = (times[1] - times[0]).total_seconds()
             if assumed_year:  # January may follow December.

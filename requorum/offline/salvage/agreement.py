@@ -61,15 +61,15 @@ def compare_keys(
     If no majority decides, `preferred` outvotes the others that take part in a difference.
     """
     differing: dict[tuple[Copy, Copy], set[bytes]] = {pair: set() for pair in permutations(copies, 2)}
-    for one, other in combinations(copies, 2):
-        if are_related(one, other):
+    for copy, other in combinations(copies, 2):
+        if are_related(copy, other):
             with progress.task("Compare the members' keys"):
-                differing[one, other] = differing[other, one] = set(islice(_differing_keys(one, other), _LIMIT))
+                differing[copy, other] = differing[other, copy] = set(islice(_differing_keys(copy, other), _LIMIT))
     disputes = [pair for pair, keys in differing.items() if keys]
-    has_members = any(one.member for one in copies)
+    has_members = any(copy.member for copy in copies)
 
-    def has_majority(one: Copy, other: Copy, key: bytes) -> bool:
-        opponents = {copy for copy in copies if key in differing.get((copy, one), ())}
+    def has_majority(candidate: Copy, other: Copy, key: bytes) -> bool:
+        opponents = {copy for copy in copies if key in differing.get((copy, candidate), ())}
         allies = {copy for copy in copies if key in differing.get((copy, other), ())} - opponents
         votes, against = (
             len({copy.member if has_members else copy.label for copy in side} - {""}) for side in (allies, opponents)
@@ -79,19 +79,21 @@ def compare_keys(
     def is_settled_by(losers: set[Copy]) -> bool:
         return len(losers) < len(involved) and all(losers.intersection(pair) for pair in disputes)
 
-    involved = [one for one in copies if any(one in pair for pair in disputes)]
-    outvoted = {one for one, other in disputes if any(has_majority(other, one, key) for key in differing[one, other])}
+    involved = [copy for copy in copies if any(copy in pair for pair in disputes)]
+    outvoted = {
+        copy for copy, other in disputes if any(has_majority(other, copy, key) for key in differing[copy, other])
+    }
     if not is_settled_by(outvoted):
-        outvoted = {one for one in involved if one is not preferred} if preferred in involved else set()
+        outvoted = {copy for copy in involved if copy is not preferred} if preferred in involved else set()
     return Disagreement(
         tuple(sorted(set().union(*differing.values()))),
-        tuple(one.label for one in involved),
-        tuple(one.label for one in involved if one in outvoted),
+        tuple(copy.label for copy in involved),
+        tuple(copy.label for copy in involved if copy in outvoted),
     )
 
 
-def _differing_keys(one: Copy, other: Copy) -> Iterator[bytes]:
-    older, newer = sorted((one.image, other.image), key=lambda image: SnapshotStore(image).db.revision)
+def _differing_keys(copy: Copy, other: Copy) -> Iterator[bytes]:
+    older, newer = sorted((copy.image, other.image), key=lambda image: SnapshotStore(image).db.revision)
     revision = SnapshotStore(older).db.revision
     first, second = SnapshotStore(older, revision), SnapshotStore(newer, revision)
     if all(map(eq, chain(first.records(), [None]), chain(second.records(), [None]))):
@@ -100,8 +102,8 @@ def _differing_keys(one: Copy, other: Copy) -> Iterator[bytes]:
     is_complete = second.db.compact_revision <= revision
     merged = heapq.merge(zip(first.between(), repeat(first)), zip(second.between(), repeat(second)), key=_key_of)
     for key, group in groupby(merged, _key_of):
-        (found, store), *others = group
-        if found != others[0][0] if others else is_complete or store is second:
+        (key_value, store), *others = group
+        if key_value != others[0][0] if others else is_complete or store is second:
             yield key
 
 

@@ -123,11 +123,17 @@ class Bases(ABC):
         """Fetch a base and read every page, unless that has been done. Return whether it is usable."""
         if base.source and base.snapshot is None and not base.fault:
             with ExitStack() as copy:
-                found = self._read_own(base, copy) if base.owner and not base.is_in_use else self._fetch(base, copy)
-                if isinstance(found, str):
-                    base.fault = found
+                snapshot_or_fault = (
+                    self._read_own(base, copy) if base.owner and not base.is_in_use else self._fetch(base, copy)
+                )
+                if isinstance(snapshot_or_fault, str):
+                    base.fault = snapshot_or_fault
                 else:
-                    base.snapshot, base.index, base.revision = found, found.consistent_index, found.revision
+                    base.snapshot, base.index, base.revision = (
+                        snapshot_or_fault,
+                        snapshot_or_fault.consistent_index,
+                        snapshot_or_fault.revision,
+                    )
                     self._cleanup.push(copy.pop_all())
         return not base.fault
 
@@ -151,14 +157,14 @@ class Bases(ABC):
         from requorum.remote import temp_directory  # slow to import
 
         path, label, is_member = self._own_file(base), base.source, not (base.owner and base.owner.is_copy)
-        with open_database(path, label, is_member=is_member) as found:
-            if (fault := found.find_fault(has_wal=is_member)) or not found.store:
+        with open_database(path, label, is_member=is_member) as database:
+            if (fault := database.find_fault(has_wal=is_member)) or not database.store:
                 return f"The database {label} is damaged: {as_clause(fault)}."
-            if found.flaws or found.size % BLOCK != CHECKSUM_BYTES * found.has_checksum:
+            if database.flaws or database.size % BLOCK != CHECKSUM_BYTES * database.has_checksum:
                 base.repairs = tuple(
-                    f"{one.sentence} The records of {label} were copied to a new file." for one in found.flaws
+                    f"{flaw.sentence} The records of {label} were copied to a new file." for flaw in database.flaws
                 )
                 path = copy.enter_context(temp_directory()) / "db"
-                write_database(path, found.store.contents(), checksum=found.has_checksum)
+                write_database(path, database.store.contents(), checksum=database.has_checksum)
                 return replace(read_file(path, label), modified_at=None, notes=())
-            return replace(describe(found, path, label), modified_at=None, notes=())
+            return replace(describe(database, path, label), modified_at=None, notes=())

@@ -60,7 +60,7 @@ def describe_losses(
         missing = _span("entry", "entries", reach.last_index + 1, log.last_index)
         count = log.last_index - reach.last_index
         yield f"WAL {missing} cannot be replayed. This loses up to {count:,} of the writes after revision {last}."
-    if any(one.is_serving for one in members):
+    if any(member.is_serving for member in members):
         yield "The cluster still accepts writes. Any that it accepts from now on are discarded."
         return
     strangers = {wal.member for wal in log.strangers}
@@ -176,7 +176,7 @@ def offer(
         nearest = last if target is None else min(last, max(first, target))
         files = " and ".join(filter(None, (reach.base.source, reach.entries.label)))
         # A command with the given snapshot does not compete with one without it.
-        preferred = [one for one in reaches[:at] if (one.base is given) == (reach.base is given)]
+        preferred = [earlier for earlier in reaches[:at] if (earlier.base is given) == (reach.base is given)]
         selector = reach.restore_for(nearest, preferred)
         if selector is None:
             text.append(
@@ -202,5 +202,5 @@ def offer_instead(what: str, revision: int, key_count: int, command: str) -> str
     return lines(f"The other choice is {what}, with {keys} at revision {revision}:", f"  {command}")
 
 
-def _span(one: str, several: str, first: int, last: int) -> str:
-    return f"{one} {first}" if first == last else f"{several} {first} to {last}"
+def _span(singular: str, several: str, first: int, last: int) -> str:
+    return f"{singular} {first}" if first == last else f"{several} {first} to {last}"

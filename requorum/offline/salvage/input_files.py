@@ -166,7 +166,7 @@ class Search:
         with reading(printable(str(path))):
             mode, real = path.stat().st_mode, path.resolve()
             self.stamps.setdefault(path, stamp_of(path))
-            is_loop = any(one.is_relative_to(real) for one in above)
+            is_loop = any(ancestor.is_relative_to(real) for ancestor in above)
             names = sorted(os.listdir(path)) if stat.S_ISDIR(mode) and not is_loop else []
         if stat.S_ISREG(mode):
             yield path
@@ -187,12 +187,12 @@ class Search:
             except SnapshotError as error:
                 self._pass_over(error)
                 unverifiable.add(snapshot)
-        for one in files:
-            place = one.place.parent / one.place.name.removesuffix(ENCRYPTED)
+        for candidate in files:
+            place = candidate.place.parent / candidate.place.name.removesuffix(ENCRYPTED)
             if place in unverifiable:
                 continue
             expected = hashes.pop(place, "")
-            file = replace(one, is_backup=True) if expected else one
+            file = replace(candidate, is_backup=True) if expected else candidate
             try:
                 for plain in self._open(file, usage or Usage(), depth, is_named=file.place == named):
                     if expected:

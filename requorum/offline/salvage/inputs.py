@@ -106,11 +106,11 @@ class _Group:
 
     @property
     def database(self) -> File | None:
-        return next((one for one in self.files.values() if one.is_database), None)
+        return next((file for file in self.files.values() if file.is_database), None)
 
     @property
     def segments(self) -> list[File]:
-        return [one for one in self.files.values() if one.is_segment]
+        return [file for file in self.files.values() if file.is_segment]
 
     @property
     def kind(self) -> Kind:
@@ -131,10 +131,10 @@ def _collect(paths: Sequence[Path], search: Search) -> list[Input]:
     _join_separate_wals(groups)
     inputs = [_as_input(group, search) for group in groups]
     now = time.time()
-    ages = [abs(now - stamp[-1] / 1e9) for one in inputs for stamp in one.stamps.values() if stamp]
+    ages = [abs(now - stamp[-1] / 1e9) for source in inputs for stamp in source.stamps.values() if stamp]
     time.sleep(_SETTLE_SECONDS - min([_SETTLE_SECONDS, *ages]))
-    for one in inputs:
-        one.require_unchanged()
+    for source in inputs:
+        source.require_unchanged()
     if left_out := [f"Left out: {printable(reason)}" for reason in dict.fromkeys(search.left_out)]:
         inputs[0] = replace(inputs[0], notes=(*inputs[0].notes, *left_out))
     return inputs
@@ -183,7 +183,7 @@ def _group(files: list[File]) -> list[_Group]:
             place = file.place
         group = groups.setdefault(place, _Group(place))
         if group.files.get(file.name, file).path != file.path or (
-            file.is_segment and any(one.place.parent != folder for one in group.segments[:1])
+            file.is_segment and any(segment.place.parent != folder for segment in group.segments[:1])
         ):
             summary = f"{file.place} is one of several copies of a member's files in {place}."
             raise refusal("snapshot-not-found", summary, "Put each copy into a directory of its own.")
@@ -195,18 +195,18 @@ def _without_duplicates(groups: list[_Group]) -> list[_Group]:
     """Drop each group whose files all belong to another, as happens with links and overlapping paths."""
     unique: dict[frozenset[Path], _Group] = {}
     for group in groups:
-        unique.setdefault(frozenset(one.path.resolve() for one in group.files.values()), group)
+        unique.setdefault(frozenset(file.path.resolve() for file in group.files.values()), group)
     return [group for files, group in unique.items() if not any(files < others for others in unique)]
 
 
 def _join_separate_wals(groups: list[_Group]) -> None:
     """Join a WAL and a database that lack each other, if they are the only such pair below some directory."""
-    wals = [one for one in groups if len(one.segments) == len(one.files)]
-    databases = [one for one in groups if not one.segments and one.kind in ("member", "database")]
-    places = {one: Path(os.path.abspath(one.place)) for one in (*wals, *databases)}
-    parents = {parent for one in wals for parent in (places[one], *places[one].parents)}
+    wals = [group for group in groups if len(group.segments) == len(group.files)]
+    databases = [group for group in groups if not group.segments and group.kind in ("member", "database")]
+    places = {group: Path(os.path.abspath(group.place)) for group in (*wals, *databases)}
+    parents = {parent for group in wals for parent in (places[group], *places[group].parents)}
     for parent in sorted(parents, key=lambda path: -len(path.parts)):
-        match [[one for one in side if places[one].is_relative_to(parent)] for side in (wals, databases)]:
+        match [[group for group in side if places[group].is_relative_to(parent)] for side in (wals, databases)]:
             case [[wal], [database]] if not wal.place.name == database.place.name == "member":  # two damaged members
                 database.files.update(wal.files)
                 database.notes = (printable(f"The WAL in {wal.segments[0].place.parent} is read with this database."),)
@@ -220,17 +220,17 @@ def _as_input(group: _Group, search: Search) -> Input:
     place = group.place.parent if group.place.name == "member" else group.place
     if database and kind in ("database", "snapshot"):
         place = database.place
-    folders = [one.origin.parent for one in files if one.origin.parent.name in MEMBER_PARTS]
-    watched = [*(one.origin for one in files), *folders]
+    folders = [file.origin.parent for file in files if file.origin.parent.name in MEMBER_PARTS]
+    watched = [*(file.origin for file in files), *folders]
     return Input(
         label=printable(str(place)),
         given=files[0].given,
         kind=kind,
         database=database.path if database else None,
-        snap_dir=_directory_of([one for one in files if one.is_in_snap], search),
+        snap_dir=_directory_of([file for file in files if file.is_in_snap], search),
         wal_dir=_directory_of(group.segments, search),
         notes=group.notes,
-        folders={"wal" if one.is_segment else "snap": printable(str(one.place.parent)) for one in files},
+        folders={"wal" if file.is_segment else "snap": printable(str(file.place.parent)) for file in files},
         stamps={path: search.stamps[path] for path in watched if path in search.stamps},
         unopened=tuple(search.unopened),
         has_unopened_tar=search.has_unopened_tar,
@@ -241,9 +241,9 @@ def _directory_of(files: list[File], search: Search) -> Path | None:
     """Return a directory with the files under etcd's names, which have been matched against its patterns."""
     if not files:
         return None
-    if all(one.path == files[0].path.with_name(one.name) for one in files):
+    if all(file.path == files[0].path.with_name(file.name) for file in files):
         return files[0].path.parent
     (directory := search.temporary()).mkdir()
-    for one in files:
-        (directory / one.name).symlink_to(one.path.absolute())
+    for file in files:
+        (directory / file.name).symlink_to(file.path.absolute())
     return directory

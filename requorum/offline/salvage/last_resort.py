@@ -31,15 +31,15 @@ def plan_from(provider: Provider, backups: Sequence[Base]) -> Rescue:
     newest = islice(filter(bases.verify, sorted(backups, key=lambda base: -base.revision)), _BACKUPS)
     try:
         files = [Database(base.source, bases.file_of(base), base not in main) for base in (*own, *newest)]
-        found = plan_rescue(files, log.current, provider.version)
+        rescue = plan_rescue(files, log.current, provider.version)
     except DataError as error:
         raise failure(error, provider.advice) from None
     except OSError as error:
         raise unreadable(str(error.filename or "A database"), error) from None
-    suspect = [base.source for base in named if base.fault and base.source in found.used]
-    if suspect and found.is_complete:  # a snapshot's checksum also detects damage that no page shows
-        return replace(found, losses=(f"{suspect[0]} is damaged, so any value from it may be wrong.",))
-    return found
+    suspect = [base.source for base in named if base.fault and base.source in rescue.used]
+    if suspect and rescue.is_complete:  # a snapshot's checksum also detects damage that no page shows
+        return replace(rescue, losses=(f"{suspect[0]} is damaged, so any value from it may be wrong.",))
+    return rescue
 
 
 def failure(error: DataError, advice: Advice) -> SnapshotError:
@@ -75,8 +75,8 @@ def summarize(rescue: Rescue) -> Rescued:
 def list_uncertain(rescue: Rescue) -> Iterator[bytes]:
     """Yield the lines of the file of uncertain keys. It has no values, and its keys are escaped to printable ASCII."""
     yield b"# key\tmod_revision (0 if the result lacks the key)\treason\n"
-    for one in rescue.uncertain_keys:
-        key = one.key.decode("latin-1").encode("unicode_escape").replace(b"#", rb"\x23")
-        yield b"%s\t%d\t%s\n" % (key, one.revision, one.reason.encode("unicode_escape"))
+    for uncertain in rescue.uncertain_keys:
+        key = uncertain.key.decode("latin-1").encode("unicode_escape").replace(b"#", rb"\x23")
+        yield b"%s\t%d\t%s\n" % (key, uncertain.revision, uncertain.reason.encode("unicode_escape"))
     for span in rescue.missing:
         yield b"# Records may be missing from revision %d to %d.\n" % span

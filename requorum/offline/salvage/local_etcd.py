@@ -42,9 +42,9 @@ _ENVIRONMENT = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if platform.machine() == "aarc
 
 def find_etcd(program: str, advice: Advice) -> LocalSandbox | None:
     """Return the sandbox for a program's name or path; None unless that is an etcd that runs."""
-    if (found := shutil.which(program)) is None:
+    if (executable := shutil.which(program)) is None:
         return None
-    path = os.path.abspath(found)
+    path = os.path.abspath(executable)
     try:
         done = subprocess.run(
             [path, "--version"], input=b"", capture_output=True, env=_environment(), timeout=30, check=False

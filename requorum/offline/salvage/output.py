@@ -33,12 +33,12 @@ def check_output(path: Path, inputs: Sequence[Input] = ()) -> None:
         raise OutputError(f"{path} already exists, and is never overwritten.")
     if not os.path.isdir(parent) or not os.access(parent, os.W_OK | os.X_OK):
         raise OutputError(f"{path.parent} is not a directory that you can write to.")
-    for one in inputs:
-        own = [folder.absolute() for folder in (one.snap_dir, one.wal_dir) if folder]
-        files = [file.resolve() for file in (one.database, *own) if file]
+    for given in inputs:
+        own = [folder.absolute() for folder in (given.snap_dir, given.wal_dir) if folder]
+        files = [file.resolve() for file in (given.database, *own) if file]
         own += [folder for file in (*own, *files) for folder in file.parents[:2] if folder.name == "member"]
         if any(parent.is_relative_to(folder.resolve()) for folder in own):
-            raise OutputError(f"{path} is among the files of {one.label}, which are never written to.")
+            raise OutputError(f"{path} is among the files of {given.label}, which are never written to.")
 
 
 def write_output(snapshot: Snapshot, path: Path, inputs: Sequence[Input]) -> str:
@@ -59,8 +59,8 @@ def write_output(snapshot: Snapshot, path: Path, inputs: Sequence[Input]) -> str
                 task.advance(file.write(data))
             file.write(digest.digest())
             digest.update(digest.digest())
-            for one in inputs:
-                one.require_unchanged()
+            for given in inputs:
+                given.require_unchanged()
     except OSError as error:
         raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
     return digest.hexdigest()

@@ -35,21 +35,21 @@ class PathProvider:
     def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "", preferred: str = "") -> None:
         self._inputs = {
             Member(
-                one.label,
-                is_copy=one.wal_dir is None,
-                is_before_restore=one.is_before_restore,
-                is_snapshot=one.kind in ("snapshot", "backup"),
-                cluster_version=_read_cluster_version(one),
-            ): one
-            for one in inputs
+                source.label,
+                is_copy=source.wal_dir is None,
+                is_before_restore=source.is_before_restore,
+                is_snapshot=source.kind in ("snapshot", "backup"),
+                cluster_version=_read_cluster_version(source),
+            ): source
+            for source in inputs
         }
         self._cleanup = ExitStack()
-        self._summaries = {member: db for member, one in self._inputs.items() if (db := _read_summary(one))}
+        self._summaries = {member: db for member, source in self._inputs.items() if (db := _read_summary(source))}
         self.members: Sequence[Member] = list(self._inputs)
         self.bases: Bases = _PathBases(self._inputs, self._cleanup)
         self.wals: Wals = _PathWals(self._inputs, self._cleanup)
         self.advice, self.preferred = advice, preferred
-        release = max((one.cluster_version.rpartition(".")[0] for one in self.members), default="")
+        release = max((member.cluster_version.rpartition(".")[0] for member in self.members), default="")
         self.version = version if release_of(version) >= release_of(release) else f"{release}.99"
 
     def find_voters(self, log: ClusterLog) -> list[Voters]:
@@ -72,20 +72,20 @@ class _PathBases(Bases):
 
     @cached_property
     def own(self) -> list[Base]:
-        found = []
-        for member, one in self._inputs.items():
-            received = sorted(one.snap_dir.glob("*.snap.db")) if one.snap_dir else []
-            for path in filter(None, (one.database, *received)):
-                name = "db" if path == one.database and is_temporary(path) else path.name
-                label = f"{_label(one, 'snap')}/{name}" if one.kind == "member" else one.label
+        bases = []
+        for member, source in self._inputs.items():
+            received = sorted(source.snap_dir.glob("*.snap.db")) if source.snap_dir else []
+            for path in filter(None, (source.database, *received)):
+                name = "db" if path == source.database and is_temporary(path) else path.name
+                label = f"{_label(source, 'snap')}/{name}" if source.kind == "member" else source.label
                 base, self._paths[label] = Base(label, owner=member), path
                 try:
-                    found.append(base.with_summary(read_local(path, read_db())))
+                    bases.append(base.with_summary(read_local(path, read_db())))
                 except DataError as error:
-                    found.append(replace(base, fault=f"The database {label} is damaged: {error}."))
+                    bases.append(replace(base, fault=f"The database {label} is damaged: {error}."))
                 except OSError as error:
                     raise unreadable(label, error) from None
-        return found
+        return bases
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         with suppress(DataError, OSError):
@@ -108,19 +108,19 @@ class _PathWals(Wals):
 
     @cached_property
     def _found(self) -> list[Wal]:
-        found = []
-        for member, one in self._inputs.items():
-            if one.wal_dir is None:
+        wals = []
+        for member, source in self._inputs.items():
+            if source.wal_dir is None:
                 continue
-            label, snap = _label(one, "wal"), _label(one, "snap")
+            label, snap = _label(source, "wal"), _label(source, "snap")
             try:
-                files = {path.name: path for path in one.wal_dir.iterdir()}
+                files = {path.name: path for path in source.wal_dir.iterdir()}
                 names = {name: path.stat().st_mtime for name, path in files.items() if NAME.fullmatch(name)}
             except OSError as error:
                 raise unreadable(label, error) from None
             if names:
-                found.append(Wal(member, str(one.wal_dir), label, snap, segments=names, others=set(files)))
-        return found
+                wals.append(Wal(member, str(source.wal_dir), label, snap, segments=names, others=set(files)))
+        return wals
 
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
         try:
@@ -129,30 +129,30 @@ class _PathWals(Wals):
             raise unreadable(wal.label, error) from None
 
 
-def _label(one: Input, name: str) -> str:
-    return one.folders.get(name, f"{one.label}/{name}")
+def _label(source: Input, name: str) -> str:
+    return source.folders.get(name, f"{source.label}/{name}")
 
 
-def _read_summary(one: Input) -> Db | None:
+def _read_summary(source: Input) -> Db | None:
     with suppress(DataError, OSError):
-        return read_local(one.database, read_db()) if one.database else None
+        return read_local(source.database, read_db()) if source.database else None
     return None
 
 
-def _read_cluster_version(one: Input) -> str:
+def _read_cluster_version(source: Input) -> str:
     """Return the version in the database or, failing that, in the newest Raft snapshot that has one."""
-    if (db := _read_summary(one)) and db.cluster_version:
+    if (db := _read_summary(source)) and db.cluster_version:
         return db.cluster_version
-    for path in sorted(one.snap_dir.glob("*.snap"), reverse=True) if one.snap_dir else ():
+    for path in sorted(source.snap_dir.glob("*.snap"), reverse=True) if source.snap_dir else ():
         with suppress(OSError):
             if version := read_snapshot_version(path.read_bytes()):
                 return version
     return ""
 
 
-def _read_conf_states(one: Input) -> list[raft_snapshot.ConfState]:
+def _read_conf_states(source: Input) -> list[raft_snapshot.ConfState]:
     """Return the membership in the newest intact Raft snapshot, if there is one."""
-    for path in sorted(one.snap_dir.glob("*.snap"), reverse=True) if one.snap_dir else ():
+    for path in sorted(source.snap_dir.glob("*.snap"), reverse=True) if source.snap_dir else ():
         with suppress(DataError, OSError):
             content = path.read_bytes()
             return [raft_snapshot.read(path.name, len(content), content, content)]

@@ -38,7 +38,7 @@ class Reach:
 
         It is empty if the number is enough, and None if no known snapshot selects it.
         """
-        if self.is_current or not any(revision in one.timeline for one in preferred):
+        if self.is_current or not any(revision in reach.timeline for reach in preferred):
             return ""
         base = self.selector
         return base.source if base and (base is self.base or base.revision <= revision) else None
@@ -51,7 +51,7 @@ class Reach:
 
 def shares_members(base: Base, stretch: Stretch) -> bool:
     """Return whether the member IDs allow that both are from one cluster."""
-    joined = {one.node_id for one in stretch.changes if one.index > base.index and one.kind != "remove"}
+    joined = {change.node_id for change in stretch.changes if change.index > base.index and change.kind != "remove"}
     return not (base.member_ids and stretch.node_ids) or not stretch.node_ids.isdisjoint(base.member_ids | joined)
 
 
@@ -85,7 +85,7 @@ class Linker:
             if reason := self.find_mismatch(base, stretch):
                 self.mismatches.setdefault(base, reason)
                 return None
-            later = [one for one in others if one.index > base.index and may_continue(one, stretch)]
+            later = [other for other in others if other.index > base.index and may_continue(other, stretch)]
             entries = _before_bump(base, stretch.between(base.index + 1, stretch.last), later)
             reach = Reach(base, entries, self._timeline(base, entries, with_past), is_current)
             for other in later:
@@ -143,11 +143,11 @@ class Linker:
 
 def _before_bump(base: Base, entries: Stretch, later: Sequence[Base]) -> Stretch:
     """Return the entries before a forced start that may have come with a bump. No entry records the bump itself."""
-    forced = min((one.index for one in entries.changes if one.forced and one.index > base.index), default=0)
+    forced = min((change.index for change in entries.changes if change.forced and change.index > base.index), default=0)
     if not forced or not entries:
         return entries
     highest, after = base.revision + len(entries), entries.between(forced, entries.last)
-    if any(is_bumped(one.revision, highest) for one in later) or has_bumped_request(after, highest):
+    if any(is_bumped(later_base.revision, highest) for later_base in later) or has_bumped_request(after, highest):
         return entries.between(0, forced - 1)
     return entries
 

@@ -40,8 +40,8 @@ def open_sources(inputs: Sequence[Input], advice: Advice, version: str = "", pre
         try:
             yield sources
         except (SnapshotError, OSError):
-            for one in inputs:
-                one.require_unchanged()
+            for given in inputs:
+                given.require_unchanged()
             raise
 
 
@@ -179,7 +179,7 @@ def describe_alarms(alarms: Collection[str], quota: int) -> list[str]:
 def describe_inputs(inputs: Sequence[Input], sources: Sources) -> list[str]:
     """Return the remarks about the inputs, and the damage that stops etcd's start but not a salvage."""
     logs = {wal.member.name: wal.remains.log for wal in sources.provider.wals.read().members}
-    notes = [note for one in inputs for note in one.notes]
+    notes = [note for given in inputs for note in given.notes]
     affected: dict[str, list[str]] = {}
     for member in inputs:
         if log := logs.get(member.label):

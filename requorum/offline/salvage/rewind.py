@@ -28,7 +28,7 @@ def write_rewound(base: Snapshot, revision: int, path: Path) -> None:
     The result has no consistent index, so that it is never taken for a base that a WAL continues.
     """
     with open_store(base, up_to=revision) as store:
-        needed = {one.lease % (1 << 64) for one in store.between() if one.lease}
+        needed = {key_value.lease % (1 << 64) for key_value in store.between() if key_value.lease}
     with open(base.local_path, "rb") as file, progress.task("Write the earlier revision", total=base.size) as task:
         buckets = read_buckets(FileImage(file, task))
         leases = {lease.to_bytes(8, "big"): encode(lease, LEASE_SECONDS) for lease in needed}

@@ -94,7 +94,7 @@ class Sources:
         """Why no WAL continues the given snapshot, if `reachable` has found that."""
         self._linker = Linker(self._bases, self._wals, provider.version)
         self._vote = Vote(provider)
-        self.highest_revision = max((one.revision for one in self._members), default=0)
+        self.highest_revision = max((member.revision for member in self._members), default=0)
         """The highest revision that the files allow clients to have seen. `choose` raises it."""
 
     def close(self) -> None:
@@ -111,15 +111,15 @@ class Sources:
             if error.problem.code not in _WITHOUT_BASE:
                 raise
             return self._rescue_instead_of(error)
-        found = self._try_rescue() if chosen.may_lose else None
-        if found is None or found.rescue is None:
+        rescued = self._try_rescue() if chosen.may_lose else None
+        if rescued is None or rescued.rescue is None:
             return chosen
         if last_resort.keeps_more(
-            found.rescue, chosen.base.label if chosen.base else "", chosen.revision, chosen.key_count
+            rescued.rescue, chosen.base.label if chosen.base else "", chosen.revision, chosen.key_count
         ):
-            return replace(found, alternative=self._offer(chosen))
-        has_more = found.revision > chosen.revision or found.key_count > chosen.key_count
-        return replace(chosen, alternative=self._offer(found)) if has_more else chosen
+            return replace(rescued, alternative=self._offer(chosen))
+        has_more = rescued.revision > chosen.revision or rescued.key_count > chosen.key_count
+        return replace(chosen, alternative=self._offer(rescued)) if has_more else chosen
 
     def rescue(self) -> Replay:
         """Return a rescue, even if the databases look intact. Raises SnapshotError and LocalDiskFullError."""
@@ -128,28 +128,28 @@ class Sources:
         log = self._wals.read()
         self._vote.require_one_history(RESCUE)
         differing = self._vote.hold()
-        found = last_resort.plan_from(self.provider, [self._given] if self._given else self._backups(log))
-        revision, index = found.revision, found.last_index
-        timeline = Timeline(revision, revision, [index], [found.key_count], (), ())
+        rescue = last_resort.plan_from(self.provider, [self._given] if self._given else self._backups(log))
+        revision, index = rescue.revision, rescue.last_index
+        timeline = Timeline(revision, revision, [index], [rescue.key_count], (), ())
         self.highest_revision = max(
-            self.highest_revision, found.highest_revision, revision + max(0, log.last_index - index)
+            self.highest_revision, rescue.highest_revision, revision + max(0, log.last_index - index)
         )
-        notes = [*findings.describe_damage(log, self._known(), {}), *found.notes, *self._describe_unread()]
+        notes = [*findings.describe_damage(log, self._known(), {}), *rescue.notes, *self._describe_unread()]
         tie = [f"{differing.describe()} No majority decides."] if differing and not differing.outvoted else []
-        owner = next((base.owner for base in self._bases.own if base.source == found.used[0]), None)
-        entries = Stretch(holders=frozenset({found.wal_label} - {""}))
+        owner = next((base.owner for base in self._bases.own if base.source == rescue.used[0]), None)
+        entries = Stretch(holders=frozenset({rescue.wal_label} - {""}))
         reach = Reach(Base(index=index, owner=owner), entries, timeline)
         return Replay(
             base=None,
-            wal_label=found.wal_label,
+            wal_label=rescue.wal_label,
             host="",
             entries=Stretch(),
             last_index=index,
             revision=revision,
-            key_count=found.key_count,
-            losses=(*found.losses, *tie, *self._losses(reach, revision, log)),
+            key_count=rescue.key_count,
+            losses=(*rescue.losses, *tie, *self._losses(reach, revision, log)),
             notes=tuple(notes),
-            rescue=found,
+            rescue=rescue,
         )
 
     def write_base(self, chosen: Replay) -> Replay:
@@ -181,7 +181,7 @@ class Sources:
     def _try_rescue(self) -> Replay | None:
         """Return a rescue if no member serves, a database was found damaged, and some keys are readable."""
         is_damaged = any(base.fault or base in self._linker.mismatches for base in self._bases.own)
-        if not is_damaged or any(one.is_serving for one in self._members):
+        if not is_damaged or any(member.is_serving for member in self._members):
             return None
         try:
             return self.rescue()
@@ -194,19 +194,19 @@ class Sources:
         """Return a rescue if it keeps more than the newest backup. Otherwise raise the refusal, with any offer."""
         for base in _usable(self._bases.own):
             self._bases.verify(base)
-        found = self._try_rescue()
-        if found is None or found.rescue is None:
+        rescued = self._try_rescue()
+        if rescued is None or rescued.rescue is None:
             raise refusal
         verified = (base.snapshot for base in self._backups(self._wals.read()) if base.snapshot)
-        backup = max(verified, key=lambda one: one.revision, default=Snapshot("", 0, "", 0, 0))
-        if not last_resort.keeps_more(found.rescue, backup.label, backup.revision, backup.key_count):
-            remedy = lines(self._offer(found), refusal.problem.remedy)
+        backup = max(verified, key=lambda snapshot: snapshot.revision, default=Snapshot("", 0, "", 0, 0))
+        if not last_resort.keeps_more(rescued.rescue, backup.label, backup.revision, backup.key_count):
+            remedy = lines(self._offer(rescued), refusal.problem.remedy)
             raise SnapshotError(replace(refusal.problem, remedy=remedy), offers_command=True)
         if not backup.label:
-            return found
+            return rescued
         restore = self._advice.command(None, backup.label, accept_loss=True)
         return replace(
-            found, alternative=findings.offer_instead(backup.label, backup.revision, backup.key_count, restore)
+            rescued, alternative=findings.offer_instead(backup.label, backup.revision, backup.key_count, restore)
         )
 
     def _offer(self, other: Replay) -> str:
@@ -250,7 +250,7 @@ class Sources:
                 f"{base.source} is not known to share the rescued history. Its data is not used." for base in unused
             ]
         ids = chosen.entries.node_ids.union(
-            (one.node_id for one in chosen.entries.changes), chosen.base.member_ids if chosen.base else ()
+            (change.node_id for change in chosen.entries.changes), chosen.base.member_ids if chosen.base else ()
         )
 
         def is_unrelated(base: Base) -> bool:
@@ -328,12 +328,12 @@ class Sources:
             self._bases.add_bucket()
         bases = self._candidates() + self._serving
         log = self._wals.read(self._given.index if self._given else 0, with_old=True)
-        found = self._widest(log, bases)
-        if self._given and not found:
+        reaches = self._widest(log, bases)
+        if self._given and not reaches:
             problem = findings.explain_unlinked(self._given, log, self._linker.mismatches.get(self._given, ""))
             self._unlinked = problem.summary
             return self._link_given(is_current=problem.code == "wal-gap", with_past=True)
-        return found
+        return reaches
 
     def later_writes(self) -> tuple[str, int] | None:
         """Return a WAL that continues the given snapshot, and how many later writes it has; None if none is found."""
@@ -365,8 +365,8 @@ class Sources:
     def _link_given(self, *, is_current: bool = False, with_past: bool) -> list[Reach]:
         """Return what the given snapshot reaches without a WAL."""
         base = self._given
-        found = base and self._linker.link(base, Stretch(), (), is_current=is_current, with_past=with_past)
-        return [found] if found else []
+        reach = base and self._linker.link(base, Stretch(), (), is_current=is_current, with_past=with_past)
+        return [reach] if reach else []
 
     def _require_member_data(self) -> None:
         if not any(base.revision > 1 for base in self._bases.own) and not self._wals.read(math.inf).members:
@@ -376,13 +376,13 @@ class Sources:
         """Yield the bases with the stretches that may continue them, best first. A member's database may stand alone."""
         newest = sorted(bases, key=lambda base: (not (base.owner and base.owner.has_crashed), base.index), reverse=True)
         at_rest = [base for base in newest if not (base.is_in_use or base.is_before_restore)]
-        pairs = [(base, one) for one in log.current for base in at_rest if may_continue(base, one)]
+        pairs = [(base, stretch) for stretch in log.current for base in at_rest if may_continue(base, stretch)]
         strangers = {wal.member.name for wal in log.strangers}
         alone = [base for base in newest if base.owner and base.owner.name not in strangers and base.revision > 1]
         pairs += [(base, Stretch()) for base in alone if base.is_in_use or _may_belong(base, log)]
         pairs.sort(key=lambda pair: pair[1].last if pair[1] else pair[0].index, reverse=True)
         yield from sorted(pairs, key=lambda pair: not pair[1] and any(map(pair[0].precedes_restore_of, alone)))
-        yield from ((base, one) for one in log.former for base in at_rest if may_continue(base, one))
+        yield from ((base, stretch) for stretch in log.former for base in at_rest if may_continue(base, stretch))
 
     def _search(
         self, log: ClusterLog, bases: Sequence[Base], target: int | None, *, in_past: bool = False
@@ -402,46 +402,48 @@ class Sources:
                 continue
             is_whole = not stretch or reach.last_index == stretch.last
             if is_whole if target is None else target in reach.timeline:
-                return max([reach, *before_bump], key=lambda one: one.last_index)
+                return max([reach, *before_bump], key=lambda candidate: candidate.last_index)
             if is_whole:
                 too_short.add(stretch)
             elif target is None:
                 before_bump.append(reach)
         if self._given in bases and target is not None:
-            return next((one for one in self._link_given(with_past=in_past) if target in one.timeline), None)
-        return max(before_bump, key=lambda one: one.last_index, default=None)
+            return next((reach for reach in self._link_given(with_past=in_past) if target in reach.timeline), None)
+        return max(before_bump, key=lambda reach: reach.last_index, default=None)
 
     def _widest(self, log: ClusterLog, bases: Sequence[Base]) -> list[Reach]:
         """Return what each stretch reaches from its oldest base, and any later database that stands alone."""
         by_stretch: dict[Stretch, list[Base]] = {}
         for base, stretch in self._pairs(log, bases):
             by_stretch.setdefault(stretch, []).append(base)
-        found: list[Reach] = []
+        reaches: list[Reach] = []
         for stretch, some in by_stretch.items():
-            covered, at = -1, len(found)
+            covered, at = -1, len(reaches)
             for base in sorted(some, key=lambda base: base.index):
-                if base.index <= covered or (not stretch and any(_covers(one, base) for one in found)):
+                if base.index <= covered or (not stretch and any(_covers(known, base) for known in reaches)):
                     continue
                 is_current = stretch not in log.former
                 if reach := self._linker.link(base, stretch, self._known(), is_current=is_current, with_past=True):
-                    if not reach.is_current and any(_overlap(reach, one) for one in found[:at]):
+                    if not reach.is_current and any(_overlap(reach, known) for known in reaches[:at]):
                         reach = replace(reach, selector=self._find_selector(reach, stretch, some, log))
-                    found.insert(at, reach)
+                    reaches.insert(at, reach)
                     covered = reach.last_index
-        return [one for one in found if one.timeline.last_revision > 1]
+        return [reach for reach in reaches if reach.timeline.last_revision > 1]
 
     def _find_selector(self, reach: Reach, stretch: Stretch, bases: Sequence[Base], log: ClusterLog) -> Base | None:
         """Return the oldest base in a reach that its stretch continues, and that no preferred stretch does."""
         preferred = [*log.current, *log.former[: log.former.index(stretch)]]
         for base in sorted(bases, key=lambda base: base.index):
             is_ours = base.source and base.revision in reach.timeline and self._linker.is_continued(base, stretch)
-            if is_ours and not any(self._linker.is_continued(base, one) for one in preferred):
+            if is_ours and not any(self._linker.is_continued(base, rival) for rival in preferred):
                 return base
         return None
 
     def _may_be_ambiguous(self, reach: Reach, target: int, log: ClusterLog) -> bool:
         """Return whether data from before a restore had reached a revision that is now taken from the present history."""
-        is_restored = any(one.may_be_restored for one in log.current) or any(one.is_restored for one in self._members)
+        is_restored = any(stretch.may_be_restored for stretch in log.current) or any(
+            member.is_restored for member in self._members
+        )
         if self._given or not reach.is_current or not is_restored:
             return False
         return any(base.revision >= target and not _may_belong(base, log) for base in self._bases.copies)
@@ -473,7 +475,7 @@ class Sources:
     def _replay(self, reach: Reach, revision: int, log: ClusterLog) -> Replay:
         timeline, base = reach.timeline, reach.base
         entries = reach.entries.between(0, timeline.index_at(revision))
-        ends = [(one.revision, one.index) for one in self._bases.own if one.index]
+        ends = [(own.revision, own.index) for own in self._bases.own if own.index]
         for reached, index in [*ends, (timeline.last_revision, reach.last_index)]:  # an entry adds at most one
             self.highest_revision = max(self.highest_revision, reached + max(0, log.last_index - index))
         hosts = [*(wal.member for wal in self._wals.holders_of(entries)), *filter(None, [base.owner]), *self._members]
@@ -543,8 +545,8 @@ def find_writer(chosen: Replay, provider: Provider) -> str:
     recorded = max(recorded, release_of(chosen.base.etcd_version if chosen.base else ""))
     if recorded < OLDEST:  # A new cluster has the version 3.0 until all of its members have answered.
         in_wal = (max(read_releases(stretch)) for stretch in provider.wals.read().current)
-        recorded = max([recorded, *in_wal, *(release_of(one.cluster_version) for one in provider.members)])
-    return shown(found) if (found := max(recorded, needed)) >= OLDEST else ""
+        recorded = max([recorded, *in_wal, *(release_of(member.cluster_version) for member in provider.members)])
+    return shown(release) if (release := max(recorded, needed)) >= OLDEST else ""
 
 
 def _usable(bases: Sequence[Base]) -> list[Base]:
@@ -558,11 +560,11 @@ def _covers(reach: Reach, base: Base) -> bool:
 def _undoes_deletion(reach: Reach, revision: int) -> bool:
     """Return whether `history` offers this revision. Any other number that old data has too is taken to mean that data."""
     groups = group_deletions(reach.timeline)
-    return any(one.before == revision and not one.common_prefix.startswith(PROBE.encode()) for one in groups)
+    return any(group.before == revision and not group.common_prefix.startswith(PROBE.encode()) for group in groups)
 
 
-def _overlap(one: Reach, other: Reach) -> bool:
-    return one.timeline.first_revision in other.timeline or other.timeline.first_revision in one.timeline
+def _overlap(reach: Reach, other: Reach) -> bool:
+    return reach.timeline.first_revision in other.timeline or other.timeline.first_revision in reach.timeline
 
 
 def _may_belong(base: Base, log: ClusterLog) -> bool:

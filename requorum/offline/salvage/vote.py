@@ -63,54 +63,56 @@ class Vote:
                 if not member.is_copy:  # The histories of named copies are compared before a salvage begins.
                     file = files.enter_context(self._provider.bases.file_of(base).open("rb"))
                     states[member] = State.of(FileImage(file))
-            for one, other in combinations(states, 2):
-                if not {one, other} <= with_wal and relate(states[one], states[other]) is Relation.DIFFERENT:
-                    conflicts.append({one, other})
+            for voter, other in combinations(states, 2):
+                if not {voter, other} <= with_wal and relate(states[voter], states[other]) is Relation.DIFFERENT:
+                    conflicts.append({voter, other})
         return conflicts
 
     def hold(self) -> Disagreement:
         """Return the keys that differ, and mark the outvoted databases as unusable."""
         if self._result is None:
             bases = self._newest_intact()
-            found = self._compare(bases)
-            if found and (refuted := [base for base in bases.values() if self._is_refuted(base)]):
-                found = self._compare({member: base for member, base in bases.items() if base not in refuted})
-            outvoted = {base.owner for base in bases.values() if base.source in found.outvoted}
+            disagreement = self._compare(bases)
+            if disagreement and (refuted := [base for base in bases.values() if self._is_refuted(base)]):
+                disagreement = self._compare({member: base for member, base in bases.items() if base not in refuted})
+            outvoted = {base.owner for base in bases.values() if base.source in disagreement.outvoted}
             for base in self._provider.bases.own:
                 if base.owner in outvoted:
                     base.is_outvoted = True
-                    base.fault = base.fault or f"{base.source} is not used. {found.describe()}"
-            self._result = found
+                    base.fault = base.fault or f"{base.source} is not used. {disagreement.describe()}"
+            self._result = disagreement
         return self._result
 
     def require_majority(self, target: int | None) -> None:
         """Refuse if the members differ and the operator has to choose."""
-        found = self.hold()
-        if found and not found.outvoted:
+        disagreement = self.hold()
+        if disagreement and not disagreement.outvoted:
             choices = (
                 command(self._provider.advice.keeping(base.owner.name, target))
                 for base in self._provider.bases.own
-                if base.owner and base.source in found.involved
+                if base.owner and base.source in disagreement.involved
             )
             remedy = lines(
                 "No majority shows which is right. To keep the keys of one member, run its command:", *choices
             )
-            raise SnapshotError(Problem("members-differ", "", found.describe(), remedy), offers_command=True)
+            raise SnapshotError(Problem("members-differ", "", disagreement.describe(), remedy), offers_command=True)
 
     def _newest_intact(self) -> dict[Member, Base]:
         bases = self._provider.bases
-        found: dict[Member, Base] = {}
+        newest: dict[Member, Base] = {}
         for base in sorted(bases.own, key=lambda base: -base.index):
-            is_wanted = base.owner not in found and not base.is_in_use
+            is_wanted = base.owner not in newest and not base.is_in_use
             if base.owner and is_wanted and bases.verify(base) and base.revision > 1:
-                found[base.owner] = base
-        return found
+                newest[base.owner] = base
+        return newest
 
     def _compare(self, bases: dict[Member, Base]) -> Disagreement:
         if len(bases) < 2:
             return Disagreement()
         log = self._provider.wals.read()
-        ids = {wal.member: node for wal in log.members for one in wal.remains.stretches for node in one.node_ids}
+        ids = {
+            wal.member: node for wal in log.members for stretch in wal.remains.stretches for node in stretch.node_ids
+        }
         strangers = {wal.member for wal in log.strangers}
         try:
             with ExitStack() as files:
@@ -124,13 +126,13 @@ class Vote:
                     if member not in strangers
                 }
 
-                def are_related(one: Copy, other: Copy) -> bool:
-                    share_wal = copies[one] in ids and copies[other] in ids
+                def are_related(copy: Copy, other: Copy) -> bool:
+                    share_wal = copies[copy] in ids and copies[other] in ids
                     if share_wal:
                         return True
-                    return relate(State.of(one.image), State.of(other.image)) in (Relation.SAME, Relation.RELATED)
+                    return relate(State.of(copy.image), State.of(other.image)) in (Relation.SAME, Relation.RELATED)
 
-                preferred = next((one for one in copies if copies[one].name == self._provider.preferred), None)
+                preferred = next((copy for copy in copies if copies[copy].name == self._provider.preferred), None)
                 return compare_keys(list(copies), are_related, preferred)
         except OSError as error:
             raise unreadable(str(error.filename or "A database"), error) from None

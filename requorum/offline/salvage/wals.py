@@ -40,7 +40,7 @@ class Wal:
     @property
     def last_index(self) -> int:
         """The last entry that it is known to have had."""
-        return max([self.remains.known_index, *(one.last for one in self.remains.stretches)])
+        return max([self.remains.known_index, *(stretch.last for stretch in self.remains.stretches)])
 
     @property
     def modified(self) -> float:
@@ -63,7 +63,9 @@ class ClusterLog:
     @property
     def last_index(self) -> int:
         """The last entry that is known to have existed, whether or not it can be read."""
-        return max([0, *(one.last for one in self.current[:1]), *(wal.remains.known_index for wal in self.members)])
+        return max(
+            [0, *(stretch.last for stretch in self.current[:1]), *(wal.remains.known_index for wal in self.members)]
+        )
 
 
 class Wals(ABC):
@@ -90,7 +92,7 @@ class Wals(ABC):
         for stretch in _latest_first([wal for wal in wals if not wal.is_current]):
             if not _absorb(log.current, stretch) and not _absorb(log.former, stretch):
                 log.former.append(stretch)
-        log.former.sort(key=lambda one: max(wal.modified for wal in self.holders_of(one)), reverse=True)
+        log.former.sort(key=lambda stretch: max(wal.modified for wal in self.holders_of(stretch)), reverse=True)
         return log
 
     def holders_of(self, stretch: Stretch) -> list[Wal]:
@@ -122,9 +124,9 @@ class Wals(ABC):
         remains = read_remains(wal.label, self._open(wal, count), wal.others)
         stretches = list(remains.stretches)
         del stretches[_STRETCHES:-_STRETCHES]
-        if wal.is_current and any(one.is_serving for one in self._members):
+        if wal.is_current and any(member.is_serving for member in self._members):
             # The leader still decides about uncommitted entries. The commit index on disk lags behind the reported one.
-            stretches = [one.between(0, max(one.commit, wal.member.raft_index)) for one in stretches]
+            stretches = [stretch.between(0, max(stretch.commit, wal.member.raft_index)) for stretch in stretches]
         wal.fetched, wal.remains = count, replace(remains, stretches=tuple(filter(None, stretches)))
 
 
@@ -143,21 +145,21 @@ def _position(stretch: Stretch) -> tuple[int, int]:
     return stretch.term_at(stretch.last), stretch.last
 
 
-def _contradict(one: Remains, other: Remains) -> bool:
-    if len({one.cluster_id, other.cluster_id} - {0}) > 1:
+def _contradict(remains: Remains, other: Remains) -> bool:
+    if len({remains.cluster_id, other.cluster_id} - {0}) > 1:
         return True
-    return any(ours.agrees_with(theirs) is False for ours in one.stretches for theirs in other.stretches)
+    return any(ours.agrees_with(theirs) is False for ours in remains.stretches for theirs in other.stretches)
 
 
 def _latest_first(wals: Sequence[Wal]) -> list[Stretch]:
-    stretches = (one for wal in wals for one in wal.remains.stretches)
-    return sorted(stretches, key=lambda one: (_position(one), len(one)), reverse=True)
+    stretches = (stretch for wal in wals for stretch in wal.remains.stretches)
+    return sorted(stretches, key=lambda stretch: (_position(stretch), len(stretch)), reverse=True)
 
 
 def _absorb(known: list[Stretch], stretch: Stretch) -> bool:
     """Merge a stretch into a known one that continues it. Return whether there was one."""
-    for number, one in enumerate(known):
-        if _position(stretch) <= _position(one) and one.agrees_with(stretch):
-            known[number] = one.extended_by(stretch)
+    for number, candidate in enumerate(known):
+        if _position(stretch) <= _position(candidate) and candidate.agrees_with(stretch):
+            known[number] = candidate.extended_by(stretch)
             return True
     return False

@@ -54,8 +54,8 @@ class S3Folder:
     def names(self) -> list[str]:
         keys = []
         for page in self.client.pages("list_objects_v2", self.location, Delimiter="/"):
-            keys += [one["Key"] for one in page.get("Contents", ())]
-            keys += [one["Prefix"] for one in page.get("CommonPrefixes", ())]
+            keys += [file["Key"] for file in page.get("Contents", ())]
+            keys += [folder["Prefix"] for folder in page.get("CommonPrefixes", ())]
         return sorted({key.removeprefix(self.location.prefix).rstrip("/") for key in keys} - {""})
 
     def size(self, name: str) -> int:
@@ -77,17 +77,17 @@ class S3Store(Store):
 
     def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
         names = self._list("")
-        found: list[Backup] = []
+        backups: list[Backup] = []
         errors = {} if unread is None else unread
         with ThreadPoolExecutor(_PARALLEL_READS) as pool:
-            while names and len(found) != limit:
-                count = len(names) if limit is None else limit - len(found)
-                found += filter(None, pool.map(lambda name: self._read(name, errors), names[:count]))
+            while names and len(backups) != limit:
+                count = len(names) if limit is None else limit - len(backups)
+                backups += filter(None, pool.map(lambda name: self._read(name, errors), names[:count]))
                 del names[:count]
         for name in sorted(errors, reverse=True) if unread is None else ():
-            if not found or (name > found[0].location.name and errors[name].errno != errno.EACCES):
+            if not backups or (name > backups[0].location.name and errors[name].errno != errno.EACCES):
                 raise errors[name]
-        return found
+        return backups
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -125,7 +125,7 @@ class S3Store(Store):
 
     def _list(self, suffix: str) -> list[str]:
         """Return the names of backups that occur with a suffix, newest first."""
-        names = (one.removesuffix(suffix) for one in self._root.names() if one.endswith(suffix))
+        names = (name.removesuffix(suffix) for name in self._root.names() if name.endswith(suffix))
         return sorted((name for name in names if is_backup_name(name, self.cluster)), reverse=True)
 
     def _read(self, name: str, errors: dict[str, StoreError]) -> Backup | None:
@@ -185,10 +185,10 @@ class S3Store(Store):
             self._client.call("delete_object", url / file)
         try:
             for page in self._client.pages("list_multipart_uploads", url):
-                for one in page.get("Uploads", ()):
-                    if one["Key"].startswith(url.prefix):
+                for upload in page.get("Uploads", ()):
+                    if upload["Key"].startswith(url.prefix):
                         self._client.call(
-                            "abort_multipart_upload", S3Url(url.bucket, one["Key"]), UploadId=one["UploadId"]
+                            "abort_multipart_upload", S3Url(url.bucket, upload["Key"]), UploadId=upload["UploadId"]
                         )
         except StoreError as error:
             if error.errno not in (errno.EACCES, errno.ENOSYS):  # such a bucket needs a lifecycle rule

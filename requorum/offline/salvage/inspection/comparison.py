@@ -53,46 +53,54 @@ def compare(known: Histories, only: History | None = None) -> Comparison:
         groups.append(joined)
     histories = [[inputs[number] for number in group] for group in sorted(groups)]
     copies = {
-        Copy(one.source.label, one.database.image, _voter(one)): one
-        for one in inputs
-        if one.database.image and one.database.summary and not one.database.damage
+        Copy(inspection.source.label, inspection.database.image, _voter(inspection)): inspection
+        for inspection in inputs
+        if inspection.database.image and inspection.database.summary and not inspection.database.damage
     }
 
-    def are_related(one: Copy, other: Copy) -> bool:
-        pair = copies[one], copies[other]
+    def are_related(copy: Copy, other: Copy) -> bool:
+        pair = copies[copy], copies[other]
         is_together = any(set(pair).issubset(history.kept) for history in choices)
         return is_together and known.relation(*pair) in (Relation.SAME, Relation.RELATED)
 
-    found = compare_keys(list(copies), are_related)
-    for one in inputs:
-        if one.source.label in found.outvoted:
-            one.add_damage("Its database has other keys than the majority of the members.", "unsafe")
-        elif one.source.label in found.involved and not found.outvoted:
-            one.add_damage("Its database differs from another one, and no majority shows which is right.", "unsafe")
+    disagreement = compare_keys(list(copies), are_related)
+    for inspection in inputs:
+        if inspection.source.label in disagreement.outvoted:
+            inspection.add_damage("Its database has other keys than the majority of the members.", "unsafe")
+        elif inspection.source.label in disagreement.involved and not disagreement.outvoted:
+            inspection.add_damage(
+                "Its database differs from another one, and no majority shows which is right.", "unsafe"
+            )
     if False in shared.values() and not only:
-        return Comparison(False, histories, [], found, choices)
+        return Comparison(False, histories, [], disagreement, choices)
     if len(choices) > 1:
-        return Comparison(None, [history.kept for history in choices], [], found, choices)
+        return Comparison(None, [history.kept for history in choices], [], disagreement, choices)
     [history] = choices
-    kept = [one for one in inputs if one.source.label not in found.outvoted and one not in history.before_restore]
+    kept = [
+        inspection
+        for inspection in inputs
+        if inspection.source.label not in disagreement.outvoted and inspection not in history.before_restore
+    ]
     # A new cluster without writes is no choice, but it can have the highest term.
     kept = [
-        one for one in kept if one is history.newest or known.relation(one, history.newest) is not Relation.DIFFERENT
+        inspection
+        for inspection in kept
+        if inspection is history.newest or known.relation(inspection, history.newest) is not Relation.DIFFERENT
     ]
-    newest = [one for one in kept if not any(is_newer(other, one) for other in kept)]
-    return Comparison(len(groups) == 1 or None, histories, newest, found, choices)
+    newest = [candidate for candidate in kept if not any(is_newer(other, candidate) for other in kept)]
+    return Comparison(len(groups) == 1 or None, histories, newest, disagreement, choices)
 
 
-def _voter(one: Inspection) -> int | str:
-    return "" if one.source.kind in ("snapshot", "backup") else one.member_id or one.source.label
+def _voter(inspection: Inspection) -> int | str:
+    return "" if inspection.source.kind in ("snapshot", "backup") else inspection.member_id or inspection.source.label
 
 
-def share_history(one: Inspection, other: Inspection) -> bool | None:
+def share_history(inspection: Inspection, other: Inspection) -> bool | None:
     """Return whether two inputs have the same history; None if that is not known.
 
     Two members count as different whenever the operator has to choose between them.
     """
-    histories = Histories([one, other], has_vote=False)
-    if one.source.kind == other.source.kind == "member" and len(histories.choices) > 1:
+    histories = Histories([inspection, other], has_vote=False)
+    if inspection.source.kind == other.source.kind == "member" and len(histories.choices) > 1:
         return False
-    return _IS_SHARED.get(histories.relation(one, other))
+    return _IS_SHARED.get(histories.relation(inspection, other))

@@ -88,10 +88,10 @@ class Histories:
             return self.choices[0]
         return self._gather(named)
 
-    def relation(self, one: Inspection, other: Inspection) -> Relation:
-        pair = frozenset((one, other))
+    def relation(self, inspection: Inspection, other: Inspection) -> Relation:
+        pair = frozenset((inspection, other))
         if pair not in self._relations:
-            self._relations[pair] = self._relate(one, other)
+            self._relations[pair] = self._relate(inspection, other)
         return self._relations[pair]
 
     def _split(self, inputs: Sequence[Inspection]) -> list[History]:
@@ -168,13 +168,13 @@ class Histories:
             return older.applied > newer.last[1] and not older.database.damage
         return has_restore_between(lower, higher)
 
-    def _relate(self, one: Inspection, other: Inspection) -> Relation:
-        if (is_same := _compare_wals(one, other)) is not None:
+    def _relate(self, inspection: Inspection, other: Inspection) -> Relation:
+        if (is_same := _compare_wals(inspection, other)) is not None:
             return Relation.SAME if is_same else Relation.DIFFERENT
-        lower, higher = sorted((one, other), key=lambda inspection: inspection.revision or 0)
+        lower, higher = sorted((inspection, other), key=lambda inspection: inspection.revision or 0)
         states = [state for state in map(self._state_of, (lower, higher)) if state]
         relation = relate(*states) if len(states) == 2 else Relation.UNKNOWN
-        are_readable = not (one.database.damage or other.database.damage)
+        are_readable = not (inspection.database.damage or other.database.damage)
         if relation is Relation.RELATED and self._has_vote and are_readable and is_altered_copy(*states):
             return Relation.SAME  # A majority or the operator decides which record is right.
         if relation is Relation.SAME and lower.revision != higher.revision:
@@ -191,21 +191,21 @@ class Histories:
         return relation
 
 
-def is_newer(one: Inspection, other: Inspection) -> bool:
+def is_newer(candidate: Inspection, other: Inspection) -> bool:
     """Order two inputs of one history: members as Raft does, and a snapshot by its revision, which a restore keeps."""
-    if not (one.stretches and other.stretches) and one.revision and other.revision:
-        if one.highest_revision != other.highest_revision:
-            return one.highest_revision > other.highest_revision
-        has_more = bool(find_lacking(other.last_keyless, one.last_keyless))
-        return has_more and not find_lacking(one.last_keyless, other.last_keyless)
-    return one.last > other.last if one.last[0] and other.last[0] else one.last[1] > other.last[1]
+    if not (candidate.stretches and other.stretches) and candidate.revision and other.revision:
+        if candidate.highest_revision != other.highest_revision:
+            return candidate.highest_revision > other.highest_revision
+        has_more = bool(find_lacking(other.last_keyless, candidate.last_keyless))
+        return has_more and not find_lacking(candidate.last_keyless, other.last_keyless)
+    return candidate.last > other.last if candidate.last[0] and other.last[0] else candidate.last[1] > other.last[1]
 
 
-def _compare_wals(one: Inspection, other: Inspection) -> bool | None:
+def _compare_wals(member: Inspection, other: Inspection) -> bool | None:
     """Return whether two members have one Raft log; None if their WALs do not show it."""
-    if one.cluster_id and other.cluster_id and one.cluster_id != other.cluster_id:
+    if member.cluster_id and other.cluster_id and member.cluster_id != other.cluster_id:
         return False
-    verdicts = {ours.agrees_with(theirs) for ours, theirs in product(one.stretches, other.stretches)} - {None}
+    verdicts = {ours.agrees_with(theirs) for ours, theirs in product(member.stretches, other.stretches)} - {None}
     return all(verdicts) if verdicts else None
 
 

@@ -78,7 +78,7 @@ class Inspection:
     def last(self) -> tuple[int, int]:
         """The term and index of the newest entry that the WAL or the database has. An unknown number is 0."""
         db = self.database.summary
-        known = [(one.term_at(one.last), one.last) for one in self.stretches]
+        known = [(stretch.term_at(stretch.last), stretch.last) for stretch in self.stretches]
         known += [(self.log.last_term, self.log.last_index)] if self.log else []
         known += [((db and db.term) or 0, self.applied)]
         return max(known, key=lambda position: position[1])
@@ -87,7 +87,7 @@ class Inspection:
     def unapplied_writes(self) -> int | None:
         """How many readable entries above the consistent index may change a key; None if that is unknown."""
         try:
-            return sum(count_writes(one.between(self.applied + 1, one.last)) for one in self.stretches)
+            return sum(count_writes(stretch.between(self.applied + 1, stretch.last)) for stretch in self.stretches)
         except DataError:
             return None
 
@@ -138,59 +138,63 @@ def inspect_input(source: Input, files: ExitStack, *, with_usage: bool = False) 
         if source.database:
             file = files.enter_context(source.database.open("rb"))
             database = inspect_database(file, is_member=is_member, with_usage=with_usage)
-        found = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
+        inspection = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
-            found.add_damage(database.damage, "yes" if is_member and not database.size else database.starts)
+            inspection.add_damage(database.damage, "yes" if is_member and not database.size else database.starts)
         is_restored = False
         if is_member:
             paths = _list_files(source)
-            _read_wal(found, paths, files)
-            is_restored = _compare_with_wal(found) and bool(found.log and found.log.is_restored)
-            if found.log:
-                _check_startup(found, found.log, paths)
-        for one in database.list_findings(found.unapplied_writes or 0, is_restored=is_restored):
-            found.may_have_lost_keys |= one.may_have_lost_keys
-            if one.starts:
-                found.add_damage(one.sentence, one.starts)
+            _read_wal(inspection, paths, files)
+            is_restored = _compare_with_wal(inspection) and bool(inspection.log and inspection.log.is_restored)
+            if inspection.log:
+                _check_startup(inspection, inspection.log, paths)
+        for finding in database.list_findings(inspection.unapplied_writes or 0, is_restored=is_restored):
+            inspection.may_have_lost_keys |= finding.may_have_lost_keys
+            if finding.starts:
+                inspection.add_damage(finding.sentence, finding.starts)
             else:
-                found.notes.append(one.sentence)
+                inspection.notes.append(finding.sentence)
     except OSError as error:
         raise unreadable(str(error.filename or source.label), error) from None
-    return found
+    return inspection
 
 
 def find_start_damage(source: Input, log: Log) -> list[str]:
     """Return what `inspect_input` finds in a member's Raft snapshots, and in how they fit its other files."""
-    found = Inspection(source, Database())
+    inspection = Inspection(source, Database())
     with suppress(DataError, OSError), ExitStack() as files:  # An unreadable database is reported by its own judgment.
         if source.database:
             image = FileImage(files.enter_context(source.database.open("rb")))
             store = SnapshotStore(image)
-            found.database = Database(image, source.database.stat().st_size, store, store.etcd_version)
-        _check_startup(found, log, _list_files(source))
-    return found.damage
+            inspection.database = Database(image, source.database.stat().st_size, store, store.etcd_version)
+        _check_startup(inspection, log, _list_files(source))
+    return inspection.damage
 
 
 def _list_files(source: Input) -> dict[str, Path]:
-    return {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
+    return {path.name: path for folder in (source.snap_dir, source.wal_dir) if folder for path in folder.iterdir()}
 
 
-def _read_wal(found: Inspection, paths: dict[str, Path], files: ExitStack) -> None:
+def _read_wal(inspection: Inspection, paths: dict[str, Path], files: ExitStack) -> None:
     segments = [(name, map_segment(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)]
     if not segments:
-        found.add_damage("The WAL (member/wal) is missing, so etcd would act as a new member.", "unsafe")
+        inspection.add_damage("The WAL (member/wal) is missing, so etcd would act as a new member.", "unsafe")
         return
-    remains = read_remains(found.source.label, segments, paths)
-    log = found.log = remains.log
-    found.cluster_id = remains.cluster_id
-    found.member_id = max([log.node_id if log else 0, *(node for one in remains.stretches for node in one.node_ids)])
-    found.stretches = tuple(replace(one, commit=max(one.commit, found.applied)) for one in remains.stretches)
-    if damage := remains.find_damage(found.applied):
-        found.add_damage(f"The WAL is damaged: {damage}.", "no" if remains.is_refused else "unsafe")
+    remains = read_remains(inspection.source.label, segments, paths)
+    log = inspection.log = remains.log
+    inspection.cluster_id = remains.cluster_id
+    inspection.member_id = max(
+        [log.node_id if log else 0, *(node for stretch in remains.stretches for node in stretch.node_ids)]
+    )
+    inspection.stretches = tuple(
+        replace(stretch, commit=max(stretch.commit, inspection.applied)) for stretch in remains.stretches
+    )
+    if damage := remains.find_damage(inspection.applied):
+        inspection.add_damage(f"The WAL is damaged: {damage}.", "no" if remains.is_refused else "unsafe")
     elif log and log.torn:
-        found.notes.append("The last record of the WAL is incomplete, as after a power loss. etcd discards it.")
-    if _has_new_wal(found):
-        found.stretches = ()  # They would set the member apart from the history of its database.
+        inspection.notes.append("The last record of the WAL is incomplete, as after a power loss. etcd discards it.")
+    if _has_new_wal(inspection):
+        inspection.stretches = ()  # They would set the member apart from the history of its database.
 
 
 def _has_new_wal(member: Inspection) -> bool:
@@ -203,53 +207,55 @@ def _has_new_wal(member: Inspection) -> bool:
     return False
 
 
-def _compare_with_wal(found: Inspection) -> bool:
+def _compare_with_wal(inspection: Inspection) -> bool:
     """Record any difference as damage, and return whether the WAL confirms the database."""
-    database = found.database
-    for stretch in found.stretches:
-        if database.damage or not database.image or not stretch.first <= found.applied <= stretch.last:
+    database = inspection.database
+    for stretch in inspection.stretches:
+        if database.damage or not database.image or not stretch.first <= inspection.applied <= stretch.last:
             continue
         try:
             with progress.task("Compare the database with the WAL"):
                 is_produced = is_produced_by(database.image, stretch)
         except DataError as error:
-            found.notes.append(f"The database could not be compared with the WAL: {error}.")
+            inspection.notes.append(f"The database could not be compared with the WAL: {error}.")
             continue
         if is_produced is False:
-            database.damage = f"The database has other writes than the WAL has up to entry {found.applied}."
-            found.add_damage(database.damage, "unsafe")
+            database.damage = f"The database has other writes than the WAL has up to entry {inspection.applied}."
+            inspection.add_damage(database.damage, "unsafe")
         elif is_produced:
             return True
     return False
 
 
-def _check_startup(found: Inspection, log: Log, paths: dict[str, Path]) -> None:
+def _check_startup(inspection: Inspection, log: Log, paths: dict[str, Path]) -> None:
     """Check the Raft snapshots, and whether they fit the WAL and the database."""
     intact = set()
     for name in sorted(filter(raft_snapshot.NAME.fullmatch, paths)):
         content = paths[name].read_bytes()
         if not raft_snapshot.has_valid_checksum(len(content), content):
-            found.add_damage(f"The Raft snapshot {name} is {'corrupt' if content else 'empty'}.", "yes")
+            inspection.add_damage(f"The Raft snapshot {name} is {'corrupt' if content else 'empty'}.", "yes")
             continue
         intact.add(name)
         with suppress(DataError):
             state = raft_snapshot.read(name, len(content), content, content)
-            found.raft = state if state.index <= log.commit else found.raft
-    if found.database.size and not found.database.summary:
+            inspection.raft = state if state.index <= log.commit else inspection.raft
+    if inspection.database.size and not inspection.database.summary:
         return  # The consistent index is unknown.
-    etcd = capabilities(f"{found.database.etcd_version or _USUAL_RELEASE}.{_LATEST_PATCH}")
-    startup = Startup(log, found.applied, etcd, paths, lambda name: name in intact or _is_database(paths[name]))
+    etcd = capabilities(f"{inspection.database.etcd_version or _USUAL_RELEASE}.{_LATEST_PATCH}")
+    startup = Startup(log, inspection.applied, etcd, paths, lambda name: name in intact or _is_database(paths[name]))
     obstacle, start = startup.find_obstacle(), startup.snapshot_index
-    if obstacle and found.applied >= start:
-        found.add_damage(f"etcd lacks a file that it needs: {obstacle}.", "no")
-    elif obstacle and found.database.size:
-        found.add_damage(f"The database ends at entry {found.applied}, before Raft snapshot {start}.", "no")
+    if obstacle and inspection.applied >= start:
+        inspection.add_damage(f"etcd lacks a file that it needs: {obstacle}.", "no")
+    elif obstacle and inspection.database.size:
+        inspection.add_damage(f"The database ends at entry {inspection.applied}, before Raft snapshot {start}.", "no")
     elif obstacle:
-        found.starts = "no"
-    elif log.is_restored and not found.database.size and not start:
-        found.add_damage("The WAL lacks the keys of the snapshot from which the cluster was restored.", "unsafe")
+        inspection.starts = "no"
+    elif log.is_restored and not inspection.database.size and not start:
+        inspection.add_damage("The WAL lacks the keys of the snapshot from which the cluster was restored.", "unsafe")
     elif start < log.snapshot_index:
-        found.notes.append(f"Without Raft snapshot {log.snapshot_index}, etcd replays the WAL from entry {start + 1}.")
+        inspection.notes.append(
+            f"Without Raft snapshot {log.snapshot_index}, etcd replays the WAL from entry {start + 1}."
+        )
 
 
 def _is_database(path: Path) -> bool:

@@ -47,10 +47,12 @@ def describe(inputs: Sequence[Inspection], comparison: Comparison, advice: Seque
         rows += _overview(inputs, comparison)
     else:
         rows.append(("starts", _STARTS[inputs[0].starts]))
-    for one in inputs:
-        where = f"{one.source.label}: " if len(inputs) > 1 else ""
-        rows += [("note", where + text) for text in one.notes] + [("damage", where + text) for text in one.damage]
-    rows += [("damage", text) for text in describe_unopened(one.source for one in inputs)]
+    for inspection in inputs:
+        where = f"{inspection.source.label}: " if len(inputs) > 1 else ""
+        rows += [("note", where + text) for text in inspection.notes] + [
+            ("damage", where + text) for text in inspection.damage
+        ]
+    rows += [("damage", text) for text in describe_unopened(inspection.source for inspection in inputs)]
     rows += [("DAMAGED" if has_damage(inputs) else "INTACT", conclude(inputs)), *advice]
     return lay_out(rows)
 
@@ -72,12 +74,12 @@ def has_damage(inputs: Sequence[Inspection]) -> bool:
 
 
 def conclude(inputs: Sequence[Inspection]) -> str:
-    if damaged := sum(bool(one.damage) for one in inputs):
+    if damaged := sum(bool(inspection.damage) for inspection in inputs):
         where = f" in {damaged} of {len(inputs)} inputs" if len(inputs) > 1 else ""
         return f"Damage was found{where}. Nothing was changed."
     if has_damage(inputs):
         return "Damage was found only in what was left out. Nothing was changed."
-    if all(one.database.has_checksum for one in inputs):
+    if all(inspection.database.has_checksum for inspection in inputs):
         return "Every record is readable, and the checksum matches."
     return "Every record is readable. A member's database has no checksum, so a damaged value may go unnoticed."
 
@@ -86,7 +88,7 @@ def advise(
     inputs: Sequence[Inspection], comparison: Comparison, identities: Sequence[str], *, can_rescue: bool = False
 ) -> tuple[str, list[str]]:
     def salvage(*more: str) -> str:
-        paths = dict.fromkeys(one.source.given for one in inputs)
+        paths = dict.fromkeys(inspection.source.given for inspection in inputs)
         keys = identity_arguments(identities)
         return invocation.subcommand(
             invocation.join(["salvage", *map(as_argument, paths), *more, *keys, "-o", str(find_unused_output())])
@@ -96,16 +98,19 @@ def advise(
         labels = [history.newest.source.label for history in comparison.choices if history.has_database]
         commands = [salvage(f"--prefer={label}") for label in labels]
         return "Choose the history to keep, and make a snapshot of it:", commands
-    if (found := comparison.disagreement) and not found.outvoted:
-        commands = [salvage(f"--prefer={label}") for label in found.involved]
+    if (disagreement := comparison.disagreement) and not disagreement.outvoted:
+        commands = [salvage(f"--prefer={label}") for label in disagreement.involved]
         return "Choose whose keys to keep, and make a snapshot:", commands
     if can_rescue:
-        flags = ["--rescue"] * any(one.may_have_lost_keys and one.damage for one in inputs)
+        flags = ["--rescue"] * any(inspection.may_have_lost_keys and inspection.damage for inspection in inputs)
         return "Rescue the keys. Add any other members' data and backups that you have:", [salvage(*flags)]
-    if all(one.database.damage and not any(part.needs_no_base for part in one.stretches) for one in inputs):
+    if all(
+        inspection.database.damage and not any(part.needs_no_base for part in inspection.stretches)
+        for inspection in inputs
+    ):
         text = "Too little is readable for a salvage. Add another member's data or an older snapshot:"
         return text, [salvage("OTHER_COPY")]
-    if any(one.damage for one in inputs):
+    if any(inspection.damage for inspection in inputs):
         return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage()]
     if alarms := _alarms(_choose_shown(inputs, comparison)):
         repair = "restart its members one at a time with a larger `quota-backend-bytes`"
@@ -170,15 +175,15 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     )
 
 
-def as_json(one: Inspection) -> dict[str, Any]:
+def as_json(inspection: Inspection) -> dict[str, Any]:
     """Return the fields of one input, as docs/reference/automation.md lists them."""
-    db, usage = one.database.summary, one.database.usage
+    db, usage = inspection.database.summary, inspection.database.usage
     return {
-        "path": one.source.label,
-        "kind": one.source.kind,
-        "cluster_id": _hex(one.cluster_id),
-        "member_id": _hex(one.member_id),
-        "etcd_version": one.database.etcd_version,
+        "path": inspection.source.label,
+        "kind": inspection.source.kind,
+        "cluster_id": _hex(inspection.cluster_id),
+        "member_id": _hex(inspection.member_id),
+        "etcd_version": inspection.database.etcd_version,
         "members": [
             {
                 "id": _hex(member.id),
@@ -186,24 +191,24 @@ def as_json(one: Inspection) -> dict[str, Any]:
                 "peer_urls": list(map(without_credentials, member.peer_urls)),
                 "is_learner": member.is_learner,
             }
-            for member in one.members
+            for member in inspection.members
         ],
-        "revision": one.revision,
+        "revision": inspection.revision,
         "compact_revision": db and db.compact_revision,
         "keys": usage and usage.keys,
-        "database_bytes": one.database.size,
+        "database_bytes": inspection.database.size,
         "prefixes": [
             {"prefix": escape(prefix.text), "keys": prefix.keys, "bytes": prefix.size}
             for prefix in (usage.largest if usage else ())
         ],
-        "space": _space_as_json(one.database),
-        "alarms": _alarms(one),
-        "last_term": one.last[0] or None,
-        "last_index": one.last[1] or None,
-        "unapplied_writes": db and one.unapplied_writes,
-        "starts": one.starts,
-        "damage": one.damage,
-        "notes": one.notes,
+        "space": _space_as_json(inspection.database),
+        "alarms": _alarms(inspection),
+        "last_term": inspection.last[0] or None,
+        "last_index": inspection.last[1] or None,
+        "unapplied_writes": db and inspection.unapplied_writes,
+        "starts": inspection.starts,
+        "damage": inspection.damage,
+        "notes": inspection.notes,
     }
 
 
@@ -235,33 +240,33 @@ def _choose_shown(inputs: Sequence[Inspection], comparison: Comparison) -> Inspe
     return min([*comparison.newest, *inputs], key=lambda inspection: inspection.database.usage is None)
 
 
-def _contents(one: Inspection, *, is_alone: bool) -> Iterator[Row]:
-    database, db, usage = one.database, one.database.summary, one.database.usage
-    yield "data" if one.source.kind == "member" else one.source.kind, [one.source.label]
+def _contents(inspection: Inspection, *, is_alone: bool) -> Iterator[Row]:
+    database, db, usage = inspection.database, inspection.database.summary, inspection.database.usage
+    yield "data" if inspection.source.kind == "member" else inspection.source.kind, [inspection.source.label]
     version = f", etcd {database.etcd_version}" if database.etcd_version else ""
     login = ", authentication enabled" if db and db.auth_enabled else ""
-    yield "cluster", (_hex(one.cluster_id) or "ID unknown without a WAL") + version + login
+    yield "cluster", (_hex(inspection.cluster_id) or "ID unknown without a WAL") + version + login
     members = [
         (
             member.name,
             _hex(member.id),
             without_credentials(",".join(member.peer_urls))
             + " (learner)" * member.is_learner
-            + " (this one)" * (member.id == one.member_id),
+            + " (this one)" * (member.id == inspection.member_id),
         )
-        for member in one.members
+        for member in inspection.members
     ]
     yield "members", align(members) or "unknown"
     if db:
         compacted = f", compacted at {db.compact_revision}" if db.compact_revision else ""
-        writes = one.unapplied_writes
+        writes = inspection.unapplied_writes
         later = f", and {plural(writes, 'later write', grouped=True)} in the WAL" if writes else ""
         yield "revision", f"{db.revision}{compacted}{later}"
     else:
         yield "revision", "unknown"
     yield "keys", f"{usage.keys:,} in a database of {size(database.size)}" if usage else "unknown"
     # Damage or a comparison needs the rest of the screen.
-    is_detailed = bool(_alarms(one)) or (is_alone and not one.damage)
+    is_detailed = bool(_alarms(inspection)) or (is_alone and not inspection.damage)
     if usage and database.space and is_detailed:
         live, history, free = map(size, database.space)
         yield "space", f"{live} live keys, {history} history, {free} free pages"
@@ -269,20 +274,24 @@ def _contents(one: Inspection, *, is_alone: bool) -> Iterator[Row]:
         yield "largest", list_keys(usage.largest_keys)
     if usage:
         yield "prefixes", list_prefixes(usage.largest_prefixes)
-    if one.stretches:
-        ranges = ", ".join(f"{part.first} to {part.last}" for part in one.stretches[:3])
-        state = f", committed up to {one.log.commit}" if one.log else " are readable"
-        yield "WAL", f"entries {ranges}{' and others' * (len(one.stretches) > 3)}{state}"
-    yield "alarms", ", ".join(_alarms(one))
+    if inspection.stretches:
+        ranges = ", ".join(f"{part.first} to {part.last}" for part in inspection.stretches[:3])
+        state = f", committed up to {inspection.log.commit}" if inspection.log else " are readable"
+        yield "WAL", f"entries {ranges}{' and others' * (len(inspection.stretches) > 3)}{state}"
+    yield "alarms", ", ".join(_alarms(inspection))
 
 
 def _overview(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[Row]:
     rows = [("PATH", "MEMBER", "REVISION", "KEYS", "TERM/INDEX", "STARTS")]
-    for one in inputs:
-        name = next((member.name for member in one.members if member.id == one.member_id), "") or _hex(one.member_id)
-        keys = f"{one.database.usage.keys:,}" if one.database.usage else "-"
-        position = "/".join(str(number or "-") for number in one.last)
-        rows.append((one.source.label, name or "-", str(one.revision or "-"), keys, position, one.starts))
+    for inspection in inputs:
+        name = next((member.name for member in inspection.members if member.id == inspection.member_id), "") or _hex(
+            inspection.member_id
+        )
+        keys = f"{inspection.database.usage.keys:,}" if inspection.database.usage else "-"
+        position = "/".join(str(number or "-") for number in inspection.last)
+        rows.append(
+            (inspection.source.label, name or "-", str(inspection.revision or "-"), keys, position, inspection.starts)
+        )
     yield "inputs", align(rows)
     if comparison.is_shared:
         yield "history", "They share one history."
@@ -290,19 +299,19 @@ def _overview(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[
         unknown = "These have too little in common to tell whether they share a history:"
         yield "history", unknown if comparison.is_shared is None else "Their histories differ, so none is the newest:"
         for number, group in enumerate(comparison.histories, 1):
-            cluster = _hex(max(one.cluster_id for one in group))
+            cluster = _hex(max(inspection.cluster_id for inspection in group))
             yield "", f"{number}. {_labels(group)}" + f" (cluster {cluster})" * bool(cluster)
     if comparison.disagreement:
         yield "differ", comparison.disagreement.describe()
     yield "newest", _labels(comparison.newest) + " (equally new)" * (len(comparison.newest) > 1)
 
 
-def _alarms(one: Inspection) -> list[str]:
-    return sorted({alarm.kind for alarm in one.database.summary.alarms}) if one.database.summary else []
+def _alarms(inspection: Inspection) -> list[str]:
+    return sorted({alarm.kind for alarm in inspection.database.summary.alarms}) if inspection.database.summary else []
 
 
 def _labels(inputs: Sequence[Inspection]) -> str:
-    return ", ".join(one.source.label for one in inputs)
+    return ", ".join(inspection.source.label for inspection in inputs)
 
 
 def _hex(identifier: int) -> str:

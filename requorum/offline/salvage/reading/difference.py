@@ -33,8 +33,8 @@ def find_differences(old: Side, new: Side, prefix: bytes, *, keep_all: bool) -> 
     """Return the keys that differ, grouped by prefix and in etcd's order."""
     groups: dict[bytes, Group] = {}
     for sign, key in compare(old, new):
-        found = _DIRECTORIES[bool(prefix)].match(key, len(prefix))
-        name = key[: found.end()] if found else prefix
+        directory = _DIRECTORIES[bool(prefix)].match(key, len(prefix))
+        name = key[: directory.end()] if directory else prefix
         if name not in groups:
             name = name if len(groups) < _MAX_GROUPS else prefix  # This bounds the memory.
             groups.setdefault(name, Group(name))
@@ -49,9 +49,9 @@ def describe(groups: list[Group], *, show_all: bool) -> Iterator[str]:
     """Yield the lines of the groups and of their total. Unless `show_all` is set, they fit one screen."""
     shown = groups
     if not show_all and len(groups) > _LINES:
-        largest = {one.prefix for one in heapq.nlargest(_LINES - 1, groups, key=lambda one: one.counts.total())}
-        shown = [one for one in groups if one.prefix in largest]
-    fitting = (n for n in range(_LINES, 0, -1) if sum(1 + min(n, one.counts.total()) for one in groups) <= _LINES)
+        largest = {group.prefix for group in heapq.nlargest(_LINES - 1, groups, key=lambda group: group.counts.total())}
+        shown = [group for group in groups if group.prefix in largest]
+    fitting = (n for n in range(_LINES, 0, -1) if sum(1 + min(n, group.counts.total()) for group in groups) <= _LINES)
     limit = None if show_all else next(fitting, 0)
     listed = 0
     for group in shown:
@@ -61,7 +61,7 @@ def describe(groups: list[Group], *, show_all: bool) -> Iterator[str]:
             yield line
     if len(shown) < len(groups):
         yield f"and {len(groups) - len(shown):,} more prefixes"
-    total = sum((one.counts for one in groups), Counter[str]())
+    total = sum((group.counts for group in groups), Counter[str]())
     hint = " `--all` lists every key." if listed < total.total() else ""
     yield f"In all: {_describe_counts(total)}.{hint}" if total else "No key differs."
 

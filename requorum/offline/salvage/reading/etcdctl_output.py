@@ -36,30 +36,30 @@ def write_simple(
         yield b"%b\n%b\n" % (key, value) if with_keys else value + b"\n"
 
 
-def write_json(found: Selection, limit: int | None, *, with_values: bool) -> Iterator[bytes]:
+def write_json(selection: Selection, limit: int | None, *, with_values: bool) -> Iterator[bytes]:
     """Yield the parts of one line of JSON. As in Go, a field is omitted if it is zero or empty."""
-    source = found.source
+    source = selection.source
     ids = {"cluster_id": source.cluster_id, "member_id": source.member_id}
-    yield b'{"header":' + _encode({**ids, "revision": found.revision, "raft_term": source.term})
-    for number, one in enumerate(found.key_values(limit)):
+    yield b'{"header":' + _encode({**ids, "revision": selection.revision, "raft_term": source.term})
+    for number, key_value in enumerate(selection.key_values(limit)):
         fields: dict[str, int | str] = {
-            "key": b64encode(one.key).decode(),
-            "create_revision": one.create_revision,
-            "mod_revision": one.mod_revision,
-            "version": one.version,
-            "value": b64encode(one.value).decode() if with_values else "",
-            "lease": one.lease,
+            "key": b64encode(key_value.key).decode(),
+            "create_revision": key_value.create_revision,
+            "mod_revision": key_value.mod_revision,
+            "version": key_value.version,
+            "value": b64encode(key_value.value).decode() if with_values else "",
+            "lease": key_value.lease,
         }
         yield (b"," if number else b',"kvs":[') + _encode(fields)
-    more = b',"more":true' if limit and limit < len(found) else b""
-    yield b']%b,"count":%d}\n' % (more, len(found)) if found else b"}\n"
+    more = b',"more":true' if limit and limit < len(selection) else b""
+    yield b']%b,"count":%d}\n' % (more, len(selection)) if selection else b"}\n"
 
 
-def write_count(found: Selection) -> Iterator[bytes]:
+def write_count(selection: Selection) -> Iterator[bytes]:
     """Yield the lines of `--count-only --write-out=fields`."""
-    source = found.source
-    fields = {"ClusterID": source.cluster_id, "MemberID": source.member_id, "Revision": found.revision}
-    for name, value in {**fields, "RaftTerm": source.term, "More": "false", "Count": len(found)}.items():
+    source = selection.source
+    fields = {"ClusterID": source.cluster_id, "MemberID": source.member_id, "Revision": selection.revision}
+    for name, value in {**fields, "RaftTerm": source.term, "More": "false", "Count": len(selection)}.items():
         yield f'"{name}" : {value}\n'.encode()
 
 

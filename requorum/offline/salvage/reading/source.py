@@ -66,14 +66,14 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
     with open_inputs([path], identities) as inputs, closing(ExitStack()) as files:
         for given in inputs:  # also after an error, which a changing file explains better
             files.callback(given.require_unchanged)
-        histories = Histories([inspect_input(one, files) for one in inputs])
+        histories = Histories([inspect_input(given, files) for given in inputs])
         history = _find_own_history(path, histories)
         choice = Choice.of(history)
-        found = history.kept
+        copies = history.kept
         comparison = compare(histories, history)
         if comparison.disagreement and not comparison.disagreement.outvoted:
-            raise refusal("members-differ", comparison.disagreement.describe(), _ask_for_one(found))
-        newest = max(comparison.newest or found, key=lambda one: (_is_usable(one), not one.damage, one.applied))
+            raise refusal("members-differ", comparison.disagreement.describe(), _ask_for_one(copies))
+        newest = max(comparison.newest or copies, key=lambda copy: (_is_usable(copy), not copy.damage, copy.applied))
         commit = _find_commit(newest, next(group for group in comparison.histories if newest in group))
         source = Source(
             label=newest.source.label,
@@ -86,22 +86,22 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
             commit=commit,
             damage=describe_unopened(inputs),
             notes=[*choice.left_out, *choice.notes],
-            member=newest if len(found) == 1 else None,
+            member=newest if len(copies) == 1 else None,
         )
         for other in history.left_out:
             source.notes += other.source.notes
-        for one in found:
-            source.damage += (f"{one.source.label}: {sentence}" for sentence in one.damage)
-            source.notes += one.notes if one is newest and one.may_have_lost_keys else one.source.notes
+        for copy in copies:
+            source.damage += (f"{copy.source.label}: {sentence}" for sentence in copy.damage)
+            source.notes += copy.notes if copy is newest and copy.may_have_lost_keys else copy.source.notes
         if _is_usable(newest):
             source.image = newest.database.image
             source.entries = _find_continuation(newest)
-            source.may_have_more_revisions = len(found) > 1 or any(part.needs_no_base for part in newest.stretches)
-            if len(found) > 1:
-                source.notes.append(f"{source.label} was read, as the newest of {len(found)} copies.")
+            source.may_have_more_revisions = len(copies) > 1 or any(part.needs_no_base for part in newest.stretches)
+            if len(copies) > 1:
+                source.notes.append(f"{source.label} was read, as the newest of {len(copies)} copies.")
         else:
             try:
-                source.entries = _salvage(source, found, files)
+                source.entries = _salvage(source, copies, files)
             except SnapshotError as error:
                 if not history.left_out:
                     raise
@@ -121,19 +121,19 @@ def open_remains(path: Path) -> Iterator[Source]:
             source = files.enter_context(open_source(path, ()))
         except SnapshotError:
             inputs = files.enter_context(open_inputs([path], ()))
-            found = max((inspect_input(given, files) for given in inputs), key=lambda member: member.last)
-            if not found.stretches:
+            newest = max((inspect_input(given, files) for given in inputs), key=lambda member: member.last)
+            if not newest.stretches:
                 raise
             source = Source(
-                label=found.source.label,
-                cluster_id=found.cluster_id,
-                member_id=found.member_id,
-                term=found.last[0],
+                label=newest.source.label,
+                cluster_id=newest.cluster_id,
+                member_id=newest.member_id,
+                term=newest.last[0],
                 version="",
                 inputs=inputs,
                 advice=_advice_for(path, ""),
-                commit=found.stretches[-1].commit,
-                entries=Stretch(tuple(part for stretch in found.stretches for part in stretch.parts)),
+                commit=newest.stretches[-1].commit,
+                entries=Stretch(tuple(part for stretch in newest.stretches for part in stretch.parts)),
                 has_only_wal=True,
             )
         yield source
@@ -161,16 +161,16 @@ def _ask_for_one(inputs: Sequence[Inspection]) -> str:
     return "\n  ".join(["Give only one of these. Unpack an archive first.", *map(describe_input, inputs)])
 
 
-def _find_continuation(one: Inspection) -> Stretch:
+def _find_continuation(member: Inspection) -> Stretch:
     """Return the entries that follow a member's database without a gap."""
-    following = (part for part in one.stretches if part.first <= one.applied + 1 <= part.last)
-    return next((part.between(one.applied + 1, part.last) for part in following), Stretch())
+    following = (part for part in member.stretches if part.first <= member.applied + 1 <= part.last)
+    return next((part.between(member.applied + 1, part.last) for part in following), Stretch())
 
 
-def _is_usable(one: Inspection) -> bool:
+def _is_usable(copy: Inspection) -> bool:
     """Return whether a database is intact, and its WAL leads from it to the last readable entry."""
-    has_lost_keys = one.may_have_lost_keys and one.damage
-    return not (one.database.damage or has_lost_keys) and one.applied + len(_find_continuation(one)) >= one.last[1]
+    has_lost_keys = copy.may_have_lost_keys and copy.damage
+    return not (copy.database.damage or has_lost_keys) and copy.applied + len(_find_continuation(copy)) >= copy.last[1]
 
 
 def _find_commit(newest: Inspection, members: Sequence[Inspection]) -> int:
@@ -178,13 +178,15 @@ def _find_commit(newest: Inspection, members: Sequence[Inspection]) -> int:
 
     The commit index on disk lags behind. By Raft's rule, an entry is also committed if a majority has it in its own term.
     """
-    stretches = [part for one in members for part in one.stretches]
+    stretches = [part for member in members for part in member.stretches]
     commit = max((part.commit for part in stretches), default=0)
     if not newest.log or any(change.index > commit for part in stretches for change in part.changes):
         return commit
     voters = voter_ids_of(newest.members)
     term = newest.last[0]
-    ends = {one.member_id: one.last[1] for one in members if one.member_id in voters and one.last[0] == term}
+    ends = {
+        member.member_id: member.last[1] for member in members if member.member_id in voters and member.last[0] == term
+    }
     shared = sorted(ends.values(), reverse=True)[quorum_of(len(voters)) - 1 :]
     return max([commit, *shared[:1]])
 
@@ -197,13 +199,13 @@ def _advice_for(path: Path, preferred: str) -> PathAdvice:
     return advice
 
 
-def _salvage(source: Source, found: Sequence[Inspection], files: ExitStack) -> Stretch:
+def _salvage(source: Source, copies: Sequence[Inspection], files: ExitStack) -> Stretch:
     """Give the source the database that `requorum salvage` would choose or rescue. Return the entries after it."""
     from requorum.offline.salvage.rebuild import open_sources  # Intact files do not need these slow imports.
     from requorum.offline.salvage.sources import find_writer
 
     sources = files.enter_context(open_sources(source.inputs, source.advice))
-    has_lost_keys = any(one.may_have_lost_keys and one.damage for one in found)
+    has_lost_keys = any(copy.may_have_lost_keys and copy.damage for copy in copies)
     chosen = sources.write_base(sources.rescue() if has_lost_keys else sources.choose(None))
     if chosen.base:
         database = Path(chosen.base.local_path)
@@ -214,7 +216,7 @@ def _salvage(source: Source, found: Sequence[Inspection], files: ExitStack) -> S
     source.damage += (*chosen.losses, *sources.describe_unrelated(chosen))
     if chosen.rescue:
         source.is_rescued = True
-        source.uncertain = {one.key: one.reason for one in chosen.rescue.uncertain_keys}
+        source.uncertain = {doubt.key: doubt.reason for doubt in chosen.rescue.uncertain_keys}
         source.damage.append("Values have no checksums of their own, so any value from a damaged file may be wrong.")
     return chosen.entries
 
@@ -226,5 +228,5 @@ def _doubt_uncommitted(source: Source, newest: Inspection, commit: int) -> None:
             source.notes.append(f"The rescue includes {writes} that the cluster may or may not have committed.")
             requests = (read_request(entry.data) for entry in entries if not entry.type)
             with suppress(DataError):  # The rescue has reported that, and has not used these entries.
-                for write in (one for request in requests for one in possible_writes(request) if one.key):
+                for write in (write for request in requests for write in possible_writes(request) if write.key):
                     source.uncertain.setdefault(write.key, _UNCOMMITTED)
