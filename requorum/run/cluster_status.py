@@ -58,7 +58,9 @@ def list_expiries(certificates: Certificates, now: float, clients: Collection[by
     files += [(pem, False) for pem in clients]
     for pem, is_bundle in files:
         with suppress(ValueError):  # the checks report a file that is missing or not PEM
-            ends = [int(one.not_valid_after_utc.timestamp()) for one in x509.load_pem_x509_certificates(pem)]
+            ends = [
+                int(certificate.not_valid_after_utc.timestamp()) for certificate in x509.load_pem_x509_certificates(pem)
+            ]
             valid = [end for end in ends if end > now]
             yield min(valid, default=max(ends)) if is_bundle else min(ends)
 

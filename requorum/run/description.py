@@ -127,8 +127,8 @@ class Description(ABC, Generic[SomeRun_co]):
     @property
     def refusal(self) -> Diagnosis | RollbackPlan | None:
         """The problems that keep the run from acting, and their advice."""
-        found = self.run.diagnosis
-        return None if found is None or found.may_continue else found
+        diagnosis = self.run.diagnosis
+        return None if diagnosis is None or diagnosis.may_continue else diagnosis
 
     @property
     def must_end_serving(self) -> bool:

@@ -35,12 +35,14 @@ def outline_earlier_runs(own: Path, recoveries: Mapping[str, str]) -> list[RunOu
     """
     if not recoveries:
         return []
-    found = {name: RunOutline(name, "unread", operator) for name, operator in recoveries.items()}
+    outlines = {name: RunOutline(name, "unread", operator) for name, operator in recoveries.items()}
     # In a thread, so that a hanging file system cannot hold up the recovery either.
-    reader = threading.Thread(target=_collect, args=(own, recoveries, found, time.monotonic() + SECONDS), daemon=True)
+    reader = threading.Thread(
+        target=_collect, args=(own, recoveries, outlines, time.monotonic() + SECONDS), daemon=True
+    )
     reader.start()
     reader.join(SECONDS)
-    return [outline for name, outline in sorted(found.copy().items()) if name != own.name]
+    return [outline for name, outline in sorted(outlines.copy().items()) if name != own.name]
 
 
 def read_earlier_flags(own: Path, hosts: tuple[str, ...]) -> set[str]:
@@ -52,7 +54,7 @@ def read_earlier_flags(own: Path, hosts: tuple[str, ...]) -> set[str]:
                 break
             with suppress(OSError, VerificationError):
                 records = (entry.record for entry in Journal(path).entries())
-                verdict = next((one for one in records if isinstance(one, VerdictGiven)), None)
+                verdict = next((record for record in records if isinstance(record, VerdictGiven)), None)
                 if verdict and verdict.loss and verdict.hosts == hosts:
                     flags.update(verdict.decisions)
     return flags
@@ -73,24 +75,24 @@ def read_previous_check(own: Path) -> dict[str, MemberMeasured]:
     return {}
 
 
-def _collect(own: Path, recoveries: Mapping[str, str], found: dict[str, RunOutline], deadline: float) -> None:
+def _collect(own: Path, recoveries: Mapping[str, str], outlines: dict[str, RunOutline], deadline: float) -> None:
     with suppress(OSError):
         names = {path.name for path in own.parent.iterdir() if (path / "journal.jsonl").exists()} - {own.name}
         for name in recoveries.keys() - names:
-            found[name] = replace(found[name], availability="missing")
+            outlines[name] = replace(outlines[name], availability="missing")
         later = [name for name in names if min(recoveries) < name and name[:1].isdigit() and name not in recoveries]
         # After the first run come the latest, because their journals have the outlines of those before them.
         for name in (*(recoveries.keys() & names), *sorted(later, reverse=True)):
             if time.monotonic() > deadline:
                 return
             try:
-                _add(own.parent / name, recoveries, names, found, deadline)
+                _add(own.parent / name, recoveries, names, outlines, deadline)
             except Exception:  # noqa: BLE001  # whatever is in that file, the recovery goes on
-                found[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
+                outlines[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
 
 
 def _add(
-    directory: Path, recoveries: Mapping[str, str], names: set[str], found: dict[str, RunOutline], deadline: float
+    directory: Path, recoveries: Mapping[str, str], names: set[str], outlines: dict[str, RunOutline], deadline: float
 ) -> None:
     # Only a resumed recovery gets here, so a new one imports no report before its steps.
     from requorum.audit.report.overview import key_facts
@@ -101,22 +103,22 @@ def _add(
     try:
         report = _read(path, deadline)
     except TimeoutError:
-        found.setdefault(name, RunOutline(name, "unread"))
+        outlines.setdefault(name, RunOutline(name, "unread"))
         return
     if report is None:
         return
     if report.run is None:
-        found[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
+        outlines[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
     elif not recoveries.keys().isdisjoint({report.run.recovery, *(earlier.run for earlier in report.earlier)}):
         recovery = recovery_of(report)
         timeline_of(report, recovery)  # what cannot be drawn must fail here, not in this run's report
         key_facts(report, recovery)
-        found[name] = replace(recovery.runs[-1], run=name)
+        outlines[name] = replace(recovery.runs[-1], run=name)
         for earlier in report.earlier:
             if earlier.run not in names:
-                found[earlier.run] = replace(earlier, availability="missing")
-            elif earlier.run not in found or not found[earlier.run].began:
-                found[earlier.run] = earlier
+                outlines[earlier.run] = replace(earlier, availability="missing")
+            elif earlier.run not in outlines or not outlines[earlier.run].began:
+                outlines[earlier.run] = earlier
 
 
 def _read(path: Path, deadline: float) -> Report | None:

@@ -57,9 +57,9 @@ class OrphanedError(Exception):
 class ChangeStoppedError(Exception):
     """A change did not finish. It may have been applied fully, partly or not at all."""
 
-    def __init__(self, change: Change, found: str) -> None:
-        super().__init__(found)
-        self.change, self.found = change, found
+    def __init__(self, change: Change, reason: str) -> None:
+        super().__init__(reason)
+        self.change, self.found = change, reason
 
 
 class Model:
@@ -214,5 +214,5 @@ class Executor:
         try:
             self._record_outcome(change, result, detail)
         except JournalError as error:
-            found = f"The change was applied, but the journal could not record that: {error}"
-            raise ChangeStoppedError(change, found) from error
+            reason = f"The change was applied, but the journal could not record that: {error}"
+            raise ChangeStoppedError(change, reason) from error

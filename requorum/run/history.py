@@ -30,9 +30,9 @@ def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
     """Read the databases and WALs among local files. Raises SnapshotError and LocalDiskFullError."""
     with open_sources(inputs, advice) as sources:
         reaches = sources.reachable()
-        skipped = [*(note for one in inputs for note in one.notes), *sources.describe_damage()]
-    for one in inputs:
-        one.require_unchanged()
+        skipped = [*(note for given in inputs for note in given.notes), *sources.describe_damage()]
+    for given in inputs:
+        given.require_unchanged()
     return History((), reaches, () if reaches else [explain_no_revision(advice)], skipped=skipped)
 
 

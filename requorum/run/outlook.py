@@ -27,7 +27,9 @@ class Outlook:
             return ""
         which = "this decision" if len(self.decisions.flags) == 1 else "these decisions"
         later = {(problem.code, problem.host) for problem in self.later}
-        codes = ", ".join(dict.fromkeys(one.code for one in self.remaining if (one.code, one.host) not in later))
+        codes = ", ".join(
+            dict.fromkeys(problem.code for problem in self.remaining if (problem.code, problem.host) not in later)
+        )
         first = f"resolve {codes} first. Then " if codes else ""
         line = (
             invocation.command("plan", adding=self.decisions) if mode == "checks" else invocation.again(self.decisions)

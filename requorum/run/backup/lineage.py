@@ -51,46 +51,52 @@ def find_predecessors(
         by_id.setdefault(backup.manifest.cluster_id, []).append(backup)
 
     def recorded_by(id_: str) -> dict[str, str]:
-        return {old: until for one in by_id.get(id_, ()) for old, until in one.manifest.predecessors.items()}
+        return {old: until for backup in by_id.get(id_, ()) for old, until in backup.manifest.predecessors.items()}
 
     def has_ended(id_: str, until: str) -> bool:
         """A cluster that was backed up after the restore was copied by it, not replaced."""
-        return id_ != cluster_id and all(one.manifest.stamp <= until for one in by_id.get(id_, ()))
+        return id_ != cluster_id and all(backup.manifest.stamp <= until for backup in by_id.get(id_, ()))
 
-    found = recorded_by(cluster_id)
+    predecessors = recorded_by(cluster_id)
     for id_, until in (replaced or {}).items():
         if has_ended(id_, until):
-            found = {**recorded_by(id_), **found, id_: until}
-    record = next((one for one in records if one.restore and f"{one.restore.cluster_id:x}" == cluster_id), None)
+            predecessors = {**recorded_by(id_), **predecessors, id_: until}
+    record = next((past for past in records if past.restore and f"{past.restore.cluster_id:x}" == cluster_id), None)
     if record and record.restore:
         for id_, backups in by_id.items():
-            if id_ not in found and has_ended(id_, record.since) and _is_source(backups, record.restore, snapshot):
-                found |= {**recorded_by(id_), id_: record.since}
-    return {id_: until for id_, until in found.items() if has_ended(id_, until)}
+            if (
+                id_ not in predecessors
+                and has_ended(id_, record.since)
+                and _is_source(backups, record.restore, snapshot)
+            ):
+                predecessors |= {**recorded_by(id_), id_: record.since}
+    return {id_: until for id_, until in predecessors.items() if has_ended(id_, until)}
 
 
 def find_bumps(records: Iterable[PastRecovery], earlier: Sequence[Backup]) -> tuple[PastBump, ...]:
     """Return `Manifest.bumps` for a new backup. The arguments are those of `find_predecessors`."""
-    recorded = (one.database_bump for one in records if one.database_bump)
-    found = {PastBump(f"{one.cluster_id:x}", one.revision, one.bump) for one in recorded}
-    return tuple(sorted(found.union(*(one.manifest.bumps for one in earlier))))
+    recorded = (record.database_bump for record in records if record.database_bump)
+    bumps = {PastBump(f"{bump.cluster_id:x}", bump.revision, bump.bump) for bump in recorded}
+    return tuple(sorted(bumps.union(*(backup.manifest.bumps for backup in earlier))))
 
 
 def _is_source(backups: Sequence[Backup], restore: Restore, snapshot: Path) -> bool:
     """Return whether these backups of one cluster are from the restored hosts, and of the restored data."""
-    if not any(one.manifest.host in (*restore.hosts, *restore.absent) for one in backups):
+    if not any(backup.manifest.host in (*restore.hosts, *restore.absent) for backup in backups):
         return False
-    if any(one.manifest.contents[SNAPSHOT].sha256 == restore.snapshot for one in backups):
+    if any(backup.manifest.contents[SNAPSHOT].sha256 == restore.snapshot for backup in backups):
         return True
-    wanted = restore.revision or max(one.manifest.revision for one in backups)
-    nearest = min(backups, key=lambda one: abs(one.manifest.revision - wanted))
+    wanted = restore.revision or max(backup.manifest.revision for backup in backups)
+    nearest = min(backups, key=lambda backup: abs(backup.manifest.revision - wanted))
     if nearest.manifest.is_encrypted or not nearest.is_local:  # its keys cannot be compared, so `--keep` spares it
         return False
     try:
         with open_store(read_file(nearest.snapshot, SNAPSHOT)) as old, open_store(read_file(snapshot, SNAPSHOT)) as new:
             revision = min(nearest.manifest.revision, wanted)
             if not restore.revision:  # a bump records none, and its survivor may have been behind the backup
-                revision = max((one.mod_revision for one in new.between() if one.mod_revision <= revision), default=0)
+                revision = max(
+                    (pair.mod_revision for pair in new.between() if pair.mod_revision <= revision), default=0
+                )
             return has_same_history(old.between(), new.between(), revision)
     except SnapshotError:
         return False
@@ -101,13 +107,13 @@ def has_same_history(first: Iterable[KeyValue], second: Iterable[KeyValue], revi
 
     One equal key is not enough, because the first writes of every Kubernetes cluster are the same.
     """
-    others = (one for one in second if one.mod_revision <= revision)
+    others = (pair for pair in second if pair.mod_revision <= revision)
     other, has_match = next(others, None), False
-    for one in first:
-        while other and other.key < one.key:
+    for pair in first:
+        while other and other.key < pair.key:
             other = next(others, None)
-        if other and other.key == one.key and one.mod_revision <= revision:
-            if other != one:
+        if other and other.key == pair.key and pair.mod_revision <= revision:
+            if other != pair:
                 return False
             has_match = True
     return has_match

@@ -71,19 +71,19 @@ def parse_states(output: str, urls: Sequence[str]) -> dict[str, NodeState]:
     for line in output.splitlines():
         with suppress(ValueError, LookupError, TypeError, AttributeError, OverflowError):
             number, response = line.split()
-            found = json_object(base64.b64decode(response).partition(b"\r\n\r\n")[2])
-            wal, tags = found.get("xlog", {}), found.get("tags", {})
+            status = json_object(base64.b64decode(response).partition(b"\r\n\r\n")[2])
+            wal, tags = status.get("xlog", {}), status.get("tags", {})
             states[urls[int(number)]] = NodeState(
-                timeline=int(found.get("timeline") or 0),
+                timeline=int(status.get("timeline") or 0),
                 position=max(int(wal.get(f"{kind}location") or 0) for kind in ("", "received_", "replayed_")),
-                is_leader=found["role"] in _LEADER_ROLES,
-                is_streaming=found.get("replication_state") == "streaming",
-                followers=frozenset(one["application_name"] for one in found.get("replication", ())),
+                is_leader=status["role"] in _LEADER_ROLES,
+                is_streaming=status.get("replication_state") == "streaming",
+                followers=frozenset(follower["application_name"] for follower in status.get("replication", ())),
                 is_cascading=bool(tags.get("replicatefrom")),
-                may_promote=not (tags.get("nofailover") or found.get("watchdog_failed"))
+                may_promote=not (tags.get("nofailover") or status.get("watchdog_failed"))
                 and int(tags.get("failover_priority", 1)) > 0,
-                is_standby_leader=found["role"] == "standby_leader",
-                is_paused=bool(found.get("pause")),
-                system_id=str(found.get("database_system_identifier", "")),
+                is_standby_leader=status["role"] == "standby_leader",
+                is_paused=bool(status.get("pause")),
+                system_id=str(status.get("database_system_identifier", "")),
             )
     return states

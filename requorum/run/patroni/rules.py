@@ -42,11 +42,11 @@ def make_plan(clusters: tuple[PatroniCluster, ...], decisions: Decisions) -> Pat
 
 
 def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
-    labels = ", ".join(one.label for one in clusters)
+    labels = ", ".join(cluster.label for cluster in clusters)
     exceptions = [
-        f"{one.label} keeps {' and '.join(one.kept)}, because a paused cluster without a primary holds no election."
-        for one in clusters
-        if one.kept
+        f"{cluster.label} keeps {' and '.join(cluster.kept)}, because a paused cluster without a primary holds no election."
+        for cluster in clusters
+        if cluster.kept
     ]
     election = ["Patroni will elect the node with the most data, which writes them again."]
     return lines(
@@ -58,10 +58,10 @@ def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
 
 def list_tasks(clusters: Sequence[PatroniCluster], decisions: Decisions) -> list[str]:
     tasks = [
-        f"Patroni's cluster {one.label} is paused, and its settings may be outdated. "
+        f"Patroni's cluster {cluster.label} is paused, and its settings may be outdated. "
         "Check them with `patronictl show-config` before you run `patronictl resume`."
-        for one in clusters
-        if "config" in one.kept
+        for cluster in clusters
+        if "config" in cluster.kept
     ]
     check = lines(
         "Check that `patronictl list` shows the right leader. If it shows none, restart Patroni on that node, or run "
@@ -80,7 +80,7 @@ def choose_kept_keys(cluster: PatroniCluster, states: Mapping[str, NodeState]) -
     answers = _find_answers(cluster, states)
     if answers and not _is_election_paused(answers):
         return cluster
-    leaders = [name for name, one in answers.items() if one.is_standby_leader]
+    leaders = [name for name, node in answers.items() if node.is_standby_leader]
     keeps = {"leader": leaders == [cluster.leader], "config": cluster.is_paused and (cluster.is_standby or not leaders)}
     return replace(cluster, kept=tuple(name for name, is_kept in keeps.items() if is_kept))
 
@@ -90,7 +90,7 @@ def _find_answers(cluster: PatroniCluster, states: Mapping[str, NodeState]) -> d
 
 
 def _is_election_paused(answers: Mapping[str, NodeState]) -> bool:
-    return any(one.is_paused for one in answers.values()) and not any(one.is_primary for one in answers.values())
+    return any(node.is_paused for node in answers.values()) and not any(node.is_primary for node in answers.values())
 
 
 def check_election(
@@ -102,7 +102,7 @@ def check_election(
     A preliminary check therefore does not compare the replicas' timelines, and must be repeated once etcd is stopped.
     """
     answers = _find_answers(cluster, states)
-    running = {name: one for name, one in answers.items() if one.position}
+    running = {name: node for name, node in answers.items() if node.position}
     problems = [
         Problem(
             "patroni-no-leader", "", f"Patroni's cluster {cluster.label} would elect no leader. {why}", remedy, _ACCEPT
@@ -130,16 +130,16 @@ def _find_obstacles(cluster: PatroniCluster, answers: Mapping[str, NodeState]) -
             "and `patronictl resume` fails without them.",
             lines(afterwards, _RESTORE_CONFIG, "Then run `patronictl resume` when the pause may end."),
         )
-    running = [one for one in answers.values() if one.position]
-    if cluster.system_id and running and all(one.system_id not in ("", cluster.system_id) for one in running):
+    running = [node for node in answers.values() if node.position]
+    if cluster.system_id and running and all(node.system_id not in ("", cluster.system_id) for node in running):
         yield (
             "Its key `initialize` has another system identifier than its nodes, as after a major upgrade. "
             "Patroni exits when it reads that, unless it is paused.",
             lines(afterwards, "Set that key to the identifier that pg_controldata prints, and start Patroni."),
         )
-    if not running or any(one.is_primary for one in running):  # Neither tags nor lag keep a primary from the lock.
+    if not running or any(node.is_primary for node in running):  # Neither tags nor lag keep a primary from the lock.
         return
-    if not (positions := [one.position for one in running if one.may_promote]):
+    if not (positions := [node.position for node in running if node.may_promote]):
         yield (
             "Every running node has the tag `nofailover`, a `failover_priority` of 0 or a failed watchdog.",
             "Correct that on the node that was the leader last, send SIGHUP to its Patroni, and rerun.",
@@ -157,25 +157,25 @@ def _find_obstacles(cluster: PatroniCluster, answers: Mapping[str, NodeState]) -
 def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState], is_preliminary: bool) -> str:
     if not running:
         return "No node reports its WAL position."
-    best = max((one.timeline, one.position) for one in running.values())
-    if leaders := [one for one in running.values() if one.is_leader]:  # No replica competes with a running primary.
-        return "" if [one.timeline for one in leaders] == [best[0]] else "A former primary still accepts writes."
+    best = max((node.timeline, node.position) for node in running.values())
+    if leaders := [node for node in running.values() if node.is_leader]:  # No replica competes with a running primary.
+        return "" if [node.timeline for node in leaders] == [best[0]] else "A former primary still accepts writes."
     if is_preliminary:
-        running = {name: replace(one, timeline=best[0]) for name, one in running.items()}
-        best = best[0], max(one.position for one in running.values())
-    eligible = [one for one in running.values() if one.may_promote]
-    winner = max(eligible, key=lambda one: (one.position, -one.timeline), default=None)
+        running = {name: replace(node, timeline=best[0]) for name, node in running.items()}
+        best = best[0], max(node.position for node in running.values())
+    eligible = [node for node in running.values() if node.may_promote]
+    winner = max(eligible, key=lambda node: (node.position, -node.timeline), default=None)
     if winner is not None and (winner.timeline, winner.position) != best:
         return "The node with the latest transactions would not win the election."
     if cluster.leader and len(running) == len(cluster.nodes):
-        followers = {name for one in running.values() for name in one.followers}
-        if all(one.is_streaming for one in running.values()) and running.keys() - followers:
+        followers = {name for node in running.values() for name in node.followers}
+        if all(node.is_streaming for node in running.values()) and running.keys() - followers:
             return "The replicas stream from a node that the recovered data does not name."
         return ""
     # Replicas keep streaming from a demoted primary. A minority may have been cut off while the others failed over.
-    direct = {name for name, one in running.items() if not one.is_cascading}
+    direct = {name for name, node in running.items() if not node.is_cascading}
     has_last_primary = any(
-        one.followers & direct and not one.is_streaming and one.timeline == best[0] for one in running.values()
+        node.followers & direct and not node.is_streaming and node.timeline == best[0] for node in running.values()
     )
     is_majority = 2 * len(running) > len(cluster.nodes)
     return "" if has_last_primary and is_majority else "The node that was the primary last may be missing."

@@ -50,15 +50,19 @@ def offer_alternative(
         to_revision: The value of `--to-revision`, which the command keeps.
     """
     stored, failure = search_bucket(inventory)
-    found = [*_search_beside(given, inventory, remotes), *search_backups(inventory, remotes.values(), runs), *stored]
-    left = {one.source: one for one in found if one.source != given}
+    snapshots = [
+        *_search_beside(given, inventory, remotes),
+        *search_backups(inventory, remotes.values(), runs),
+        *stored,
+    ]
+    left = {snapshot.source: snapshot for snapshot in snapshots if snapshot.source != given}
     if to_revision.isdecimal():
-        left = {source: one for source, one in left.items() if (one.revision or 0) <= int(to_revision)}
-    unread = [source for source, one in left.items() if one.revision is None and not source.endswith(given)]
+        left = {source: snapshot for source, snapshot in left.items() if (snapshot.revision or 0) <= int(to_revision)}
+    unread = [source for source, snapshot in left.items() if snapshot.revision is None and not source.endswith(given)]
     notes = [failure, f"These files are damaged or were not read: {', '.join(unread[:5])}." if unread else ""]
     deadline = time.monotonic() + VERIFY_SECONDS
     while True:
-        own = [one for one in left.values() if not one.member_ids.isdisjoint(member_ids)]
+        own = [snapshot for snapshot in left.values() if not snapshot.member_ids.isdisjoint(member_ids)]
         if (best := list_snapshots(own or list(left.values()))[1]) is None:
             return lines(*notes, "No intact snapshot was found next to it or in the backups.")
         is_intact = _verify(best, inventory, remotes) if time.monotonic() < deadline else None
@@ -96,10 +100,10 @@ def _search_beside(given: str, inventory: Inventory, remotes: Mapping[str, Remot
     return search_bucket(replace(inventory, backup=replace(inventory.backup, to=parent)))[0]
 
 
-def _verify(found: FoundSnapshot, inventory: Inventory, remotes: Mapping[str, Remote]) -> bool | None:
+def _verify(snapshot: FoundSnapshot, inventory: Inventory, remotes: Mapping[str, Remote]) -> bool | None:
     """Return whether a restore can read a snapshot; None if the key or the disk space to find out is missing."""
     identities = inventory.backup.identities
-    with closing(SnapshotSource(found.source, inventory.cluster, remotes, identities=identities)) as source:
+    with closing(SnapshotSource(snapshot.source, inventory.cluster, remotes, identities=identities)) as source:
         try:
             _, problems = source.result()
         except LocalDiskFullError:

@@ -46,35 +46,37 @@ class FoundSnapshot:
     """None if its records cannot be read during a search."""
 
 
-def list_snapshots(found: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot | None]:
+def list_snapshots(snapshots: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot | None]:
     """Return the list for the operator, and the snapshot to suggest; None if no revision is known."""
-    histories = _histories([one for one in found if one.revision is not None])
-    ordered = [one for history in histories for one in history]
+    histories = _histories([snapshot for snapshot in snapshots if snapshot.revision is not None])
+    ordered = [snapshot for history in histories for snapshot in history]
     # A recovery copies each member's database, so the newest copy may be of the damaged data itself.
-    best = next((one for one in ordered if one.has_checksum), next(iter(ordered), None))
+    best = next((snapshot for snapshot in ordered if snapshot.has_checksum), next(iter(ordered), None))
     text = []
     for history in histories[:_SHOWN]:
         heading = _FIRST if history is histories[0] else _OTHER
         text += [heading, *_rows(history, _SHOWN if history is histories[0] else _SHOWN_OTHERS, best)]
-    if unread := sorted((one for one in found if one.revision is None), key=lambda one: one.age):
+    if unread := sorted(
+        (snapshot for snapshot in snapshots if snapshot.revision is None), key=lambda snapshot: snapshot.age
+    ):
         text += [_UNREAD, *_rows(unread, _SHOWN_OTHERS if histories else _SHOWN, None)]
     return lines(*text), best
 
 
-def _histories(found: Sequence[FoundSnapshot]) -> list[list[FoundSnapshot]]:
+def _histories(snapshots: Sequence[FoundSnapshot]) -> list[list[FoundSnapshot]]:
     """Group snapshots by history, each with its highest revision first.
 
     The history that began last comes first. Its oldest file dates it, so that one fresh copy does not change the order.
     """
     histories: list[list[FoundSnapshot]] = []
-    for one in sorted(found, key=lambda one: (not one.cluster_id, -len(one.member_ids))):
-        if history := next((history for history in histories if _has_same_ids(one, history[0])), None):
-            history.append(one)
+    for snapshot in sorted(snapshots, key=lambda snapshot: (not snapshot.cluster_id, -len(snapshot.member_ids))):
+        if history := next((history for history in histories if _has_same_ids(snapshot, history[0])), None):
+            history.append(snapshot)
         else:
-            histories.append([one])
+            histories.append([snapshot])
     for history in histories:
         history.sort(key=_rank)
-    return sorted(histories, key=lambda history: (history[0].is_after_loss, max(one.age for one in history)))
+    return sorted(histories, key=lambda history: (history[0].is_after_loss, max(snapshot.age for snapshot in history)))
 
 
 def _rank(snapshot: FoundSnapshot) -> tuple[float, ...]:
@@ -82,15 +84,15 @@ def _rank(snapshot: FoundSnapshot) -> tuple[float, ...]:
     return snapshot.is_after_loss, -revision, not snapshot.has_checksum, not snapshot.cluster_id, snapshot.age
 
 
-def _has_same_ids(one: FoundSnapshot, other: FoundSnapshot) -> bool:
-    if one.cluster_id and other.cluster_id:
-        return one.cluster_id == other.cluster_id
-    return one.member_ids == other.member_ids or not one.member_ids.isdisjoint(other.member_ids)
+def _has_same_ids(snapshot: FoundSnapshot, other: FoundSnapshot) -> bool:
+    if snapshot.cluster_id and other.cluster_id:
+        return snapshot.cluster_id == other.cluster_id
+    return snapshot.member_ids == other.member_ids or not snapshot.member_ids.isdisjoint(other.member_ids)
 
 
-def find_rival(best: FoundSnapshot, found: Sequence[FoundSnapshot]) -> FoundSnapshot | None:
+def find_rival(best: FoundSnapshot, snapshots: Sequence[FoundSnapshot]) -> FoundSnapshot | None:
     """Return the last written snapshot that has the IDs of `best`, but may be from a history that has replaced it."""
-    others = [other for other in found if other is not best and other.revision and _has_same_ids(other, best)]
+    others = [other for other in snapshots if other is not best and other.revision and _has_same_ids(other, best)]
     others = [other for other in others if other.has_checksum or not best.has_checksum]
     others = [other for other in others if best.is_after_loss or not other.is_after_loss]
     for number, other in enumerate(sorted(others, key=lambda other: other.age)):
@@ -128,21 +130,21 @@ def restore_command(snapshot: FoundSnapshot, to_revision: str | None = None) -> 
     return invocation.command("recovery", restore=snapshot.source, to_revision=to_revision, needs_key=needs_key)
 
 
-def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str], *, recommends: bool = True) -> str:
+def describe_found(snapshots: Sequence[FoundSnapshot], searched: Sequence[str], *, recommends: bool = True) -> str:
     """Return the list of snapshots and, with `recommends`, the command that restores the best one."""
-    if not found:
+    if not snapshots:
         return f"No snapshot was found in {', '.join(searched)}."
-    text, best = list_snapshots(found)
-    if best and (rival := find_rival(best, found)):
+    text, best = list_snapshots(snapshots)
+    if best and (rival := find_rival(best, snapshots)):
         return lines(text, offer_both(best, rival, restore_command))
     if not recommends:
         return text
     if best is None:
-        latest = min(found, key=lambda one: one.age)
+        latest = min(snapshots, key=lambda snapshot: snapshot.age)
         return lines(
             text, "To verify one and see its revision, run:", f"  {invocation.command('plan', restore=latest.source)}"
         )
-    has_copies = best.has_checksum and not all(one.has_checksum for one in found)
+    has_copies = best.has_checksum and not all(snapshot.has_checksum for snapshot in snapshots)
     return lines(
         text,
         "A restore verifies its snapshot before any change. "
@@ -151,15 +153,20 @@ def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str], *, r
     )
 
 
-def _rows(found: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | None) -> list[str]:
-    rows = [describe_snapshot(one) for index, one in enumerate(found) if index < limit or one is best]
-    return [*rows, f"  and {len(found) - len(rows)} more" if len(found) > len(rows) else ""]
+def _rows(snapshots: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | None) -> list[str]:
+    rows = [
+        describe_snapshot(snapshot) for index, snapshot in enumerate(snapshots) if index < limit or snapshot is best
+    ]
+    return [*rows, f"  and {len(snapshots) - len(rows)} more" if len(snapshots) > len(rows) else ""]
 
 
-def describe_snapshot(one: FoundSnapshot) -> str:
-    details = [] if one.revision is None else [f"revision {one.revision}"]
-    details += [f"{'taken' if one.cluster_id else 'file modified'} {age(max(0, one.age))} ago", size(one.size)]
-    details += [] if one.has_checksum else ["a copy without a checksum"]
-    details += ["encrypted"] if one.is_encrypted else []
-    details += ["taken after the cluster had lost its data"] if one.is_after_loss else []
-    return f"  {one.source} ({', '.join(details)})"
+def describe_snapshot(snapshot: FoundSnapshot) -> str:
+    details = [] if snapshot.revision is None else [f"revision {snapshot.revision}"]
+    details += [
+        f"{'taken' if snapshot.cluster_id else 'file modified'} {age(max(0, snapshot.age))} ago",
+        size(snapshot.size),
+    ]
+    details += [] if snapshot.has_checksum else ["a copy without a checksum"]
+    details += ["encrypted"] if snapshot.is_encrypted else []
+    details += ["taken after the cluster had lost its data"] if snapshot.is_after_loss else []
+    return f"  {snapshot.source} ({', '.join(details)})"

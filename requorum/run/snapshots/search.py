@@ -64,7 +64,7 @@ def search_bucket(inventory: Inventory) -> tuple[list[FoundSnapshot], str]:
 def _search_bucket(url: S3Url, cluster: str) -> tuple[list[FoundSnapshot], str]:
     def read() -> list[Backup]:
         newest = open_backups(url, cluster, quick=True).backups(_NEWEST_IN_BUCKET)
-        return [one for one in newest if one.has_whole_snapshot()]
+        return [backup for backup in newest if backup.has_whole_snapshot()]
 
     listed = start_daemon(read, name="requorum-bucket")
     try:
@@ -90,7 +90,7 @@ def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) 
             pool.submit(search_control_node, local, inventory.cluster),
             pool.submit(search_runs, runs),
         ]
-    return [one for search in searches for one in search.result()]
+    return [snapshot for search in searches for snapshot in search.result()]
 
 
 def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
@@ -98,7 +98,9 @@ def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[Fou
     try:
         output = remote.run(harmless(_search_command(directory, depth)), seconds=20).stdout
         rows = (line.split(" ", 3) for line in output.split("\n") if line)
-        files = [SnapshotFile(path, int(size), float(age), found != DATABASE) for age, size, found, path in rows]
+        files = [
+            SnapshotFile(path, int(size), float(age), file_format != DATABASE) for age, size, file_format, path in rows
+        ]
     except (RemoteError, ValueError):  # the refusal matters more than this list
         return []
     return _read_all(files, remote, time.monotonic() + READ_SECONDS)
@@ -107,10 +109,10 @@ def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[Fou
 def search_control_node(directory: Path, cluster: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
     """Return the cluster's backups in a local directory, and the other snapshots below it."""
     files = _identify(_walk(directory, depth, time.monotonic() + READ_SECONDS))
-    found = _read_all(files, None, time.monotonic() + READ_SECONDS)
+    snapshots = _read_all(files, None, time.monotonic() + READ_SECONDS)
     with suppress(OSError):
-        found += _in_backups(directory, cluster)
-    return found
+        snapshots += _in_backups(directory, cluster)
+    return snapshots
 
 
 def find_skipped(directory: str, only: str, remote: Remote | None = None) -> list[str]:
@@ -127,12 +129,12 @@ def find_skipped(directory: str, only: str, remote: Remote | None = None) -> lis
 
 def search_runs(runs: Path) -> list[FoundSnapshot]:
     """Return the `backup/` of each run that has a snapshot or a member's data, as a restore would read it."""
-    deadline, found = time.monotonic() + READ_SECONDS, []
+    deadline, snapshots = time.monotonic() + READ_SECONDS, []
     for run in reversed(_children(runs)):
         if read := _read_all(_identify(newest_candidates(_archives_of(run))), None, deadline):
-            newest = max(read, key=lambda one: (one.revision or 0, one.has_checksum))
-            found.append(replace(newest, source=str(run / "backup")))
-    return found
+            newest = max(read, key=lambda snapshot: (snapshot.revision or 0, snapshot.has_checksum))
+            snapshots.append(replace(newest, source=str(run / "backup")))
+    return snapshots
 
 
 def describe_backup(backup: Backup) -> FoundSnapshot:
@@ -143,7 +145,7 @@ def describe_backup(backup: Backup) -> FoundSnapshot:
         time.time() - manifest.taken_at.timestamp(),
         manifest.contents[SNAPSHOT].size,
         revision=manifest.revision,
-        member_ids=frozenset(int(one, 16) for one in manifest.member_ids),
+        member_ids=frozenset(int(member_id, 16) for member_id in manifest.member_ids),
         cluster_id=manifest.cluster_id,
         consistent_index=manifest.consistent_index,
         is_encrypted=manifest.is_encrypted,
@@ -154,11 +156,11 @@ def describe_backup(backup: Backup) -> FoundSnapshot:
 def _in_backups(parent: Path, cluster: str) -> Iterator[FoundSnapshot]:
     for backup in list_backups(parent, cluster):
         if not backup.damage(backup.manifest.stored_name(SNAPSHOT), hashes=False):
-            found = describe_backup(backup)
-            if not found.is_encrypted:
+            snapshot = describe_backup(backup)
+            if not snapshot.is_encrypted:
                 with suppress(OSError, DataError):
-                    found = _with_summary(found, read_state(None, str(backup.snapshot)), found.size)
-            yield found
+                    snapshot = _with_summary(snapshot, read_state(None, str(backup.snapshot)), snapshot.size)
+            yield snapshot
 
 
 def _children(directory: Path) -> list[Path]:
@@ -187,26 +189,26 @@ def _identify(paths: Iterable[Path]) -> list[SnapshotFile]:
     files = {}
     for path in paths:
         with suppress(OSError), path.open("rb") as file:
-            if found := format_of(file.read(MAGIC_BYTES)):
+            if file_format := format_of(file.read(MAGIC_BYTES)):
                 stat = path.stat()
                 age = time.time() - stat.st_mtime
-                files[path.resolve()] = SnapshotFile(str(path), stat.st_size, age, found != DATABASE)
-    return sorted(files.values(), key=lambda one: one.age)[:NEWEST]
+                files[path.resolve()] = SnapshotFile(str(path), stat.st_size, age, file_format != DATABASE)
+    return sorted(files.values(), key=lambda file: file.age)[:NEWEST]
 
 
 def _read_all(files: Iterable[SnapshotFile], remote: Remote | None, deadline: float) -> list[FoundSnapshot]:
     """Describe the files, except archives of other things. Packed files are read last, since they take longer."""
     listed = []
-    for file in sorted(files, key=lambda one: one.is_packed):
-        found = FoundSnapshot(f"{remote.name}:{file.path}" if remote else file.path, file.age, file.size)
+    for file in sorted(files, key=lambda file: file.is_packed):
+        snapshot = FoundSnapshot(f"{remote.name}:{file.path}" if remote else file.path, file.age, file.size)
         if time.monotonic() < deadline and not (file.is_packed and file.size > MAX_PACKED_BYTES):
             try:
-                found = _with_summary(found, *_read(file, remote, deadline))
+                snapshot = _with_summary(snapshot, *_read(file, remote, deadline))
             except NoSnapshotError:
                 continue
             except (SnapshotError, DataError, RemoteError, OSError):
                 pass  # it is listed without a revision, and `--restore` gives the reason
-        listed.append(found)
+        listed.append(snapshot)
     return listed
 
 
@@ -222,12 +224,12 @@ def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[S
         return read_state(None, str(copy)).detach(), copy.stat().st_size
 
 
-def _with_summary(found: FoundSnapshot, state: State, size: int) -> FoundSnapshot:
+def _with_summary(snapshot: FoundSnapshot, state: State, size: int) -> FoundSnapshot:
     db = state.db
     if size < db.size or size % BLOCK not in (0, CHECKSUM_BYTES):
         raise DataError("the database is truncated")
     return replace(
-        found,
+        snapshot,
         revision=db.revision,
         member_ids=frozenset(state.member_ids),
         state=state,
@@ -249,7 +251,7 @@ class SnapshotFile:
 
 def _is_named_like_snapshot(path: str, known: str) -> bool:
     """Return whether a file has a usual name for a snapshot, or differs from a known snapshot's only in its numbers."""
-    name, other = (_PACKED.sub("", posixpath.basename(one)) for one in (path, known))
+    name, other = (_PACKED.sub("", posixpath.basename(file)) for file in (path, known))
     return bool(_SNAPSHOT_NAME.search(name)) or re.sub(r"\d+", "0", name) == re.sub(r"\d+", "0", other)
 
 

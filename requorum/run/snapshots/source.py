@@ -146,7 +146,7 @@ class SnapshotSource:
 
     def _no_backup_at(self, url: S3Url, names: Sequence[str]) -> SnapshotError:
         newest = open_backups(url, self._cluster).backups(_MAX_LISTED)
-        if backups := [one for one in newest if one.has_whole_snapshot()]:
+        if backups := [backup for backup in newest if backup.has_whole_snapshot()]:
             return _no_single_snapshot(str(url), "", list(map(describe_backup, backups)))
         summary = f"{url} has no {MANIFEST}, and contains no complete backup of the cluster {self._cluster}."
         listed = "".join(f"\n  {url / printable(name)}" for name in names[-_MAX_LISTED:])
@@ -155,12 +155,12 @@ class SnapshotSource:
 
     def _not_found(self) -> SnapshotError:
         summary, remedy = f"{self._text} does not exist on the control node.", SOURCES
-        if found := re.fullmatch(r"(?:[^/:@]+@)?([^/:]+):(.+)", self._text):
-            short = [name for name in self._remotes if name.partition(".")[0] == found[1]]
-            near = short or difflib.get_close_matches(found[1], self._remotes, n=1)
+        if match := re.fullmatch(r"(?:[^/:@]+@)?([^/:]+):(.+)", self._text):
+            short = [name for name in self._remotes if name.partition(".")[0] == match[1]]
+            near = short or difflib.get_close_matches(match[1], self._remotes, n=1)
             summary += f" {self._text.partition(':')[0]} is not the name of a host in the inventory either."
             remedy = f"In HOST:PATH, use one of these names: {', '.join(self._remotes)}."
-            remedy += f"\n--restore {shlex.quote(f'{near[0]}:{found[2]}')}" if near else ""
+            remedy += f"\n--restore {shlex.quote(f'{near[0]}:{match[2]}')}" if near else ""
         return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
 
     def _snapshot_in(self, directory: Path) -> Path:
@@ -168,12 +168,12 @@ class SnapshotSource:
         for name in _IN_DIRECTORY:
             if (directory / name).is_file():
                 return directory / name
-        found = [*search_control_node(directory, self._cluster), *search_runs(directory)]
+        snapshots = [*search_control_node(directory, self._cluster), *search_runs(directory)]
         # Requorum adds to its own directories of backups and runs, so one of those must be named even if it is alone.
-        if len(found) == 1 and Path(found[0].source).is_file():
-            _require_none_skipped(str(directory), found[0].source)
-            return Path(found[0].source)
-        raise _no_single_snapshot(str(directory), "", found)
+        if len(snapshots) == 1 and Path(snapshots[0].source).is_file():
+            _require_none_skipped(str(directory), snapshots[0].source)
+            return Path(snapshots[0].source)
+        raise _no_single_snapshot(str(directory), "", snapshots)
 
     def _from_backup(self, backup: Backup) -> Snapshot:
         manifest, stored = backup.manifest, backup.manifest.stored_name(SNAPSHOT)
@@ -233,16 +233,16 @@ class SnapshotSource:
         return replace(snapshot, origin_path=path)
 
 
-def _no_single_snapshot(directory: str, host: str, found: Sequence[FoundSnapshot]) -> SnapshotError:
-    if not found:
+def _no_single_snapshot(directory: str, host: str, snapshots: Sequence[FoundSnapshot]) -> SnapshotError:
+    if not snapshots:
         summary = f"No snapshot and no member's database was found in the directory {directory}."
         return SnapshotError(Problem("snapshot-not-found", host, summary, SOURCES))
-    text, best = list_snapshots(found)
+    text, best = list_snapshots(snapshots)
     summary = f"The directory {directory} is a collection of snapshots or backups, and you must choose one."
-    if best and (rival := find_rival(best, found)):
+    if best and (rival := find_rival(best, snapshots)):
         choice = offer_both(best, rival, _option_for)
     else:
-        choice = f"Name one of them, such as:\n{_option_for(best or found[0])}"
+        choice = f"Name one of them, such as:\n{_option_for(best or snapshots[0])}"
     return SnapshotError(Problem("snapshot-not-found", host, summary, f"{text}\n{choice}"))
 
 
@@ -299,5 +299,5 @@ printf '%s %s' "$status" "$path\""""
         only = inside[0].source.partition(":")[2]
         _require_none_skipped(path, only, remote)
         return _locate(remote, only)
-    size, modified, found = result.stdout.split(" ", 2)
-    return int(size), float(modified), found
+    size, modified, file_path = result.stdout.split(" ", 2)
+    return int(size), float(modified), file_path

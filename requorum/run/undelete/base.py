@@ -138,30 +138,30 @@ class BaseUndelete(Description[SomeRun_co]):
 
     # The diagnosis
 
-    def _refuse(self, found: SomeDiagnosis, reason: str, denials: list[Problem]) -> SomeDiagnosis:
+    def _refuse(self, diagnosis: SomeDiagnosis, reason: str, denials: list[Problem]) -> SomeDiagnosis:
         """Return the refusal of a cluster that takes no writes. If it only denies access, it may need no recovery."""
         recover = invocation.command("recovery", restore="")
         remedy = f"Recover the cluster, and then repeat this command:\n  {recover}"
         problem = Problem("undelete-not-writable", "", f"No keys can be brought back now. {reason}", remedy)
-        refusal = type(found)(Verdict.UNPROVEN, found.proof, settling=found.settling, down=found.down)
+        refusal = type(diagnosis)(Verdict.UNPROVEN, diagnosis.proof, settling=diagnosis.settling, down=diagnosis.down)
         return refusal.refused(denials or [problem])
 
-    def _accept(self, found: SomeDiagnosis, members: tuple[str, ...]) -> SomeDiagnosis:
+    def _accept(self, diagnosis: SomeDiagnosis, members: tuple[str, ...]) -> SomeDiagnosis:
         # The first member takes the writes. If the leader did, an election would void an approved plan.
-        return type(found)(
-            Verdict.UNDELETE, found.proof[:1], survivor=members[0], members=members, plans=(UndeletePlan(),)
+        return type(diagnosis)(
+            Verdict.UNDELETE, diagnosis.proof[:1], survivor=members[0], members=members, plans=(UndeletePlan(),)
         )
 
-    def diagnose(self, found: SomeDiagnosis) -> SomeDiagnosis:
+    def diagnose(self, diagnosis: SomeDiagnosis) -> SomeDiagnosis:
         """Fill the plan with the missing keys."""
-        if found.verdict is not Verdict.UNDELETE:
-            return found
+        if diagnosis.verdict is not Verdict.UNDELETE:
+            return diagnosis
         work = self._work
-        member = found.survivor
+        member = diagnosis.survivor
         try:
             old = self._old_keys.read(member)
         except SnapshotError as error:
-            return found.refused([error.problem])
+            return diagnosis.refused([error.problem])
         work.source, work.awaits_replay = self._old_keys.source, old is None
         work.resume_file = self._old_keys.resume_file(member)
         if given := self._old_keys.given:
@@ -169,11 +169,11 @@ class BaseUndelete(Description[SomeRun_co]):
             if given.member_ids and given.member_ids.isdisjoint(self._list_member_ids(member)):
                 work.warnings.append("The backup has none of the present members. It may be of another cluster.")
         if old is not None:
-            found = found.refused(self._select(member, old) or self._check_quota(found.members))
+            diagnosis = diagnosis.refused(self._select(member, old) or self._check_quota(diagnosis.members))
             self._save_list()
         self._order_writes(member)
         has_work = work.awaits_replay or work.missing or work.pause.is_pending
-        return replace(found, repairs=(RepairWork(_NAME, (member,)),)) if has_work else found
+        return replace(diagnosis, repairs=(RepairWork(_NAME, (member,)),)) if has_work else diagnosis
 
     def _select(self, member: str, old: Keys) -> list[Problem]:
         """Decide on each old key, and return the reasons to refuse."""
@@ -186,11 +186,11 @@ class BaseUndelete(Description[SomeRun_co]):
         keys: list[bytes] = []
         problems: list[Problem] = []
         for name in request.namespaces:
-            before, present = ({key: one.value for key, one in side.items()} for side in (old, now))
+            before, present = ({key: pair.value for key, pair in side.items()} for side in (old, now))
             chosen = select_namespace(name, before, present, prefixes)
             keys += chosen.keys
             work.outcomes.update(chosen.left_out)
-            work.warnings += (f"{one.summary} {one.remedy}" for one in chosen.warnings)
+            work.warnings += (f"{warning.summary} {warning.remedy}" for warning in chosen.warnings)
             problems += chosen.refusals or ([] if chosen.keys else [self._no_match(f"no namespace {name}")])
         in_namespaces = {*keys, *work.outcomes}
         prefixed: set[bytes] = set()
@@ -211,12 +211,12 @@ class BaseUndelete(Description[SomeRun_co]):
         from requorum.etcd.storage.kubernetes_order import ROOTS, is_plain_data, order_keys
 
         work = self._work
-        values = {one.key: one.value for one in work.missing}
+        values = {pair.key: pair.value for pair in work.missing}
         is_needed = any(key.startswith(ROOTS) and not is_plain_data(key, value) for key, value in values.items())
         is_needed |= work.awaits_replay and self._old_keys.may_have_objects
         work.pause = self._plan_pause(member, is_needed=is_needed)
         places = {key: n for n, key in enumerate(order_keys(values, is_collector_stopped=work.pause.is_complete))}
-        work.missing.sort(key=lambda one: places[one.key])
+        work.missing.sort(key=lambda pair: places[pair.key])
 
     def _no_match(self, what: str) -> Problem:
         remedy = "Check the name, and choose a revision or a backup from before the deletion. `requorum history` lists deletions."
@@ -225,7 +225,7 @@ class BaseUndelete(Description[SomeRun_co]):
     def _check_quota(self, members: tuple[str, ...]) -> Iterator[Problem]:
         """Yield a member that could raise NOSPACE. Like etcd, this counts the whole file, with its free pages."""
         missing = self._work.missing
-        needed = estimate_usage((one.key, one.size) for one in missing).size * 5 // 4
+        needed = estimate_usage((pair.key, pair.size) for pair in missing).size * 5 // 4
         if not missing:
             return
         for member in members:
@@ -293,7 +293,7 @@ class BaseUndelete(Description[SomeRun_co]):
 
     @property
     def _outcomes(self) -> dict[bytes, str]:
-        return {**{one.key: _MISSING for one in self._work.missing}, **self._work.outcomes}
+        return {**{pair.key: _MISSING for pair in self._work.missing}, **self._work.outcomes}
 
     def _save_list(self) -> None:
         lines = (f"{quote_key(key, len(key))}\t{why}\n" for key, why in self._outcomes.items())
@@ -316,11 +316,11 @@ class BaseUndelete(Description[SomeRun_co]):
     def listing(self) -> Iterator[Item]:
         """Yield the keys. Clients change these numbers, which must not void a confirmation."""
         work = self._work
-        found = [*_summarize(self._outcomes), *self._describe_list()]
+        summary = [*_summarize(self._outcomes), *self._describe_list()]
         if work.awaits_replay:
-            found = ["A recovery replays the WAL and lists the keys before it asks for confirmation."]
-        if found and self.run.current_diagnosis.may_continue:
-            yield "keys", "\n".join((f"Source: {work.source or 'the history in etcd'}", *found))
+            summary = ["A recovery replays the WAL and lists the keys before it asks for confirmation."]
+        if summary and self.run.current_diagnosis.may_continue:
+            yield "keys", "\n".join((f"Source: {work.source or 'the history in etcd'}", *summary))
             yield from (("warning", text) for text in self._warnings)
 
     def _describe_list(self) -> list[str]:
@@ -357,7 +357,7 @@ class BaseUndelete(Description[SomeRun_co]):
         if not self.run.acts:
             return "healthy", ["There is no key to bring back. Nothing was changed."]
         notes = (entry.record for entry in self.run.journal.entries() if isinstance(entry.record, Noted))
-        return "recovered", [one.text for one in notes if one.step.startswith(_WRITE_STEP)]
+        return "recovered", [note.text for note in notes if note.step.startswith(_WRITE_STEP)]
 
     def results(self) -> Iterator[Item]:
         yield from (("keys", text) for text in self._describe_list())

@@ -46,27 +46,27 @@ class CreateKeys(Change[Access]):
         pending = self.pairs
         operations, size, window = _OPERATIONS, _REQUEST_BYTES, _TRIP_BATCHES
         with progress.task("Write the keys", self.host, total=len(pending), unit="keys") as task:
-            while pending := [one for one in pending if one.key not in self.outcomes]:
+            while pending := [pair for pair in pending if pair.key not in self.outcomes]:
                 task.update(len(self.pairs) - len(pending))
                 batches = list(islice(_batches(pending, operations, size), window))
                 count, error = client.create(batches)
-                self._record((one.key for batch in batches[:count] for one in batch), WRITTEN)
+                self._record((pair.key for batch in batches[:count] for pair in batch), WRITTEN)
                 window = min(_TRIP_BATCHES, 2 * count + 1)  # What follows a rejected batch was sent in vain.
                 if count == len(batches):
                     continue
                 batch, known = batches[count], len(self.outcomes)
-                keys = [one.key for one in batch]
+                keys = [pair.key for pair in batch]
                 if "too large" in error or "larger than max" in error:
                     if len(batch) == 1:
                         self._record(keys, TOO_LARGE)
                     else:
-                        size = sum(one.size for one in batch) // 2
+                        size = sum(pair.size for pair in batch) // 2
                     continue
                 if not error:
                     self._record(keys if len(keys) == 1 else client.find_existing(keys), EXISTS)
                 elif "lease not found" in error:
-                    ended = client.find_ended_leases({one.lease for one in pending}) if keys[1:] else {batch[0].lease}
-                    self._record((one.key for one in pending if one.lease in ended), LEASE_ENDED)
+                    ended = client.find_ended_leases({pair.lease for pair in pending}) if keys[1:] else {batch[0].lease}
+                    self._record((pair.key for pair in pending if pair.lease in ended), LEASE_ENDED)
                 elif "too many operations" not in error or len(batch) == 1:
                     raise ChangeFailedError(error)
                 if len(self.outcomes) == known:  # This also isolates a key that keeps coming and going.
@@ -82,12 +82,12 @@ def _batches(pairs: Iterable[Pair], operations: int, size: int) -> Iterator[list
     """Yield the first batches, until they have enough bytes for one round trip."""
     batch: list[Pair] = []
     used = total = 0
-    for one in pairs:
-        if batch and (len(batch) >= operations or used + one.size > size):
+    for pair in pairs:
+        if batch and (len(batch) >= operations or used + pair.size > size):
             yield batch
             batch, used, total = [], 0, total + used
             if total >= _TRIP_BYTES:
                 return
-        batch.append(one)
-        used += one.size
+        batch.append(pair)
+        used += pair.size
     yield batch

@@ -79,7 +79,7 @@ class OldKeys(ABC):
 
     def _wanted(self, pairs: Iterable[Pair]) -> Keys:
         names = self._request.namespaces
-        return {one.key: one for one in pairs if one.key.startswith(self._prefixes) or is_needed(one.key, names)}
+        return {pair.key: pair for pair in pairs if pair.key.startswith(self._prefixes) or is_needed(pair.key, names)}
 
     def _open(self, location: str) -> SnapshotSource:
         inventory = self._inventory
@@ -116,5 +116,5 @@ class OldKeys(ABC):
             if not store.db.compact_revision <= revision <= snapshot.revision:
                 return None
             self.source = snapshot.label
-            found = (one for prefix in self._ranges for one in store.between(prefix, prefix_end(prefix)))
-            return self._wanted(Pair(one.key, one.value, one.lease) for one in found)
+            stored = (pair for prefix in self._ranges for pair in store.between(prefix, prefix_end(prefix)))
+            return self._wanted(Pair(pair.key, pair.value, pair.lease) for pair in stored)

@@ -28,7 +28,7 @@ def review_keys(
     client: EtcdClient, pairs: Sequence[Pair], outcomes: dict[bytes, str], prefixes: Collection[bytes]
 ) -> None:
     """Read the keys again, and correct the outcomes of those that clients have changed. Raises RemoteError."""
-    now = _read(client, [one.key for one in pairs], prefixes)
+    now = _read(client, [pair.key for pair in pairs], prefixes)
     gone = []
     for old in pairs:
         present, outcome = now.get(old.key), outcomes.get(old.key)
@@ -38,8 +38,8 @@ def review_keys(
             gone.append(old)
         elif outcome == WRITTEN and present and _is_other_secret(old, present):
             outcomes[old.key] = OTHER_SECRET
-    ended = client.find_ended_leases({one.lease for one in gone})
-    outcomes.update({one.key: RETIRED if one.lease in ended or _is_short_lived(one) else DELETED for one in gone})
+    ended = client.find_ended_leases({pair.lease for pair in gone})
+    outcomes.update({pair.key: RETIRED if pair.lease in ended or _is_short_lived(pair) else DELETED for pair in gone})
 
 
 def _read(client: EtcdClient, keys: Sequence[bytes], prefixes: Collection[bytes]) -> dict[bytes, Pair]:
@@ -51,10 +51,10 @@ def _read(client: EtcdClient, keys: Sequence[bytes], prefixes: Collection[bytes]
         else:
             groups[next(filter(key.startswith, prefixes)), False].append(key)
     return {
-        one.key: one
+        pair.key: pair
         for (_, values), group in groups.items()
-        for one in client.read_range(min(group), max(group) + b"\0", values=values)
-        if values or not one.key.startswith(ROOTS)
+        for pair in client.read_range(min(group), max(group) + b"\0", values=values)
+        if values or not pair.key.startswith(ROOTS)
     }
 
 
@@ -78,5 +78,5 @@ def _is_other_secret(old: Pair, now: Pair) -> bool:
 def _is_short_lived(old: Pair) -> bool:
     resource = split_key(old.key).resource if old.key.startswith(ROOTS) else b""
     if resource in _REPLACEABLE:
-        return (one := read_object(old.value)) is None or bool(one.owners)
+        return (resource_object := read_object(old.value)) is None or bool(resource_object.owners)
     return resource in _SHORT_LIVED
