@@ -266,8 +266,8 @@ class _Shell:
 
     def _value(self, reference: Traced) -> Traced:
         text, hostname = plain(reference), self.files.hostname or UNKNOWN
-        if match := _HOSTNAME.fullmatch(text):
-            return given(hostname.partition(".")[0] if match[1] else hostname)
+        if hostname_match := _HOSTNAME.fullmatch(text):
+            return given(hostname.partition(".")[0] if hostname_match[1] else hostname)
         match = _PARAMETER.fullmatch(text)
         if match is None or match[1] == "0":
             return given(UNKNOWN)

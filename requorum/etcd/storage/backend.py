@@ -97,8 +97,8 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
     newest = [key for _, key, _ in contents.get(b"key", [])]
     auth = None
     if items[b"auth"].get(b"authEnabled") == b"\x01":
-        contents = yield from reader.items({name: buckets[name] for name in _AUTH if name in buckets})
-        users, roles = ([value for _, _, value in contents.get(name, [])] for name in _AUTH)
+        auth_contents = yield from reader.items({name: buckets[name] for name in _AUTH if name in buckets})
+        users, roles = ([value for _, _, value in auth_contents.get(name, [])] for name in _AUTH)
         auth = read_auth_store(_number(items[b"auth"], b"authRevision") or 0, users, roles)
     return Db(
         page_size=reader.meta.page_size,

@@ -61,18 +61,18 @@ class PatroniFinder:
     """Collects clusters from keys and later writes. Deletions are ignored, since a node that has left may still have data."""
 
     def __init__(self, known: Iterable[PatroniCluster] = ()) -> None:
-        self._found = {(cluster.prefix, cluster.is_v2): cluster for cluster in known}
+        self._clusters = {(cluster.prefix, cluster.is_v2): cluster for cluster in known}
 
     @property
     def clusters(self) -> tuple[PatroniCluster, ...]:
         """Those that name a node. The data of any other cannot favour one."""
-        return tuple(cluster for _, cluster in sorted(self._found.items()) if cluster.nodes)
+        return tuple(cluster for _, cluster in sorted(self._clusters.items()) if cluster.nodes)
 
     @property
     def wanted_keys(self) -> list[bytes]:
         """The keys that say more about the prefixes found so far."""
         names = (*STALE_KEYS, "initialize", "status")
-        return [prefix + b"/" + name.encode() for prefix, _ in self._found for name in names]
+        return [prefix + b"/" + name.encode() for prefix, _ in self._clusters for name in names]
 
     def add_key(self, key: bytes, value: bytes, *, is_v2: bool = False) -> None:
         """Process a key. Only a node's report or Patroni's settings establish that a prefix is Patroni's."""
@@ -81,9 +81,9 @@ class PatroniFinder:
         is_report = (prefix + b"/").endswith(MEMBERS) and {"conn_url", "api_url"} <= fields.keys()
         is_config = name == b"config" and not {"loop_wait", "synchronous_mode", "failsafe_mode"}.isdisjoint(fields)
         prefix = prefix.rpartition(b"/")[0] if is_report else prefix
-        if not (is_report or is_config or (prefix, is_v2) in self._found):
+        if not (is_report or is_config or (prefix, is_v2) in self._clusters):
             return
-        cluster = self._found.get((prefix, is_v2), PatroniCluster(prefix, is_v2))
+        cluster = self._clusters.get((prefix, is_v2), PatroniCluster(prefix, is_v2))
         if is_report:
             cluster = replace(cluster, nodes={**cluster.nodes, name.decode(errors="replace"): str(fields["api_url"])})
         elif name == b"config":
@@ -105,11 +105,11 @@ class PatroniFinder:
             cluster = replace(cluster, leader=value.decode(errors="replace"))
         elif name in (b"sync", b"failover") and (node := fields.get("leader") or fields.get("member")):
             cluster = replace(cluster, nodes={str(node): "", **cluster.nodes})
-        self._found[prefix, is_v2] = cluster
+        self._clusters[prefix, is_v2] = cluster
 
     def add_entry(self, data: bytes, *, is_applied: bool = False) -> None:
         """Process a normal WAL entry. If the database has applied it, only a v2 write counts. Raises DataError."""
-        if MEMBER_VALUE not in data and not any(prefix in data for prefix, _ in self._found):
+        if MEMBER_VALUE not in data and not any(prefix in data for prefix, _ in self._clusters):
             return
         request = read_request(data)
         if isinstance(request, V2) and request.method == "PUT":

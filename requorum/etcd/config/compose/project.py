@@ -162,9 +162,9 @@ def _mounts(service: dict[str, Any], whole: dict[str, Any], volumes: Mapping[str
             yield Mount(target, source and posixpath.normpath(f"{source}/{subpath}"), volume["name"])
         else:
             yield Mount(target, is_anonymous=mount["type"] == "volume")
-    for mount in service.get("tmpfs") or ():
-        yield Mount(mount.partition(":")[0])
+    for tmpfs in service.get("tmpfs") or ():
+        yield Mount(tmpfs.partition(":")[0])
     for kind, directory in (("secrets", "/run/secrets"), ("configs", "/")):
-        for mount in service.get(kind) or ():
-            target = posixpath.join(directory, mount.get("target") or mount["source"])
-            yield Mount(target, whole[kind][mount["source"]].get("file", ""))
+        for reference in service.get(kind) or ():
+            target = posixpath.join(directory, reference.get("target") or reference["source"])
+            yield Mount(target, whole[kind][reference["source"]].get("file", ""))
