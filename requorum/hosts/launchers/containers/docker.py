@@ -129,7 +129,7 @@ class Signs:
         """Return whether this is another script, such as a backup, next to the container that has the member."""
         if self.is_certain or re.sub(r"\d", "", self.command) == re.sub(r"\d", "", other.command):
             return False
-        own, others = (set(_MEMBER_VARIABLE.findall(one.environment)) for one in (self, other))
+        own, others = (set(_MEMBER_VARIABLE.findall(signs.environment)) for signs in (self, other))
         return own <= others if other.is_certain else bool(others and not own)  # the two may share an env_file
 
 
@@ -143,21 +143,25 @@ def signs_of(container: Container, groups: Iterable[str]) -> Signs:
 def members(containers: Iterable[Container], groups: Iterable[str] = ()) -> list[Container]:
     """Return the containers that run an etcd member, or would. `groups` are the cgroups of the host's etcd processes."""
     running = " ".join(groups)
-    found = [
-        (one, signs_of(one, [running]))
-        for one in containers
-        if one.is_member or one.id in running or is_member_command(one.created.image, one.created.words)
+    candidates = [
+        (container, signs_of(container, [running]))
+        for container in containers
+        if container.is_member
+        or container.id in running
+        or is_member_command(container.created.image, container.created.words)
     ]
     return [
-        one
-        for one, signs in found
-        if not any(signs.is_sidecar_of(theirs) for other, theirs in found if _may_assist(one, other))
+        container
+        for container, signs in candidates
+        if not any(signs.is_sidecar_of(theirs) for other, theirs in candidates if _may_assist(container, other))
     ]
 
 
-def _may_assist(one: Container, other: Container) -> bool:
+def _may_assist(container: Container, other: Container) -> bool:
     """Return whether a container may be the other's sidecar. A stopped one of another project may be a member."""
-    return one.status == "running" or bool(one.project and other.project and one.project.name == other.project.name)
+    return container.status == "running" or bool(
+        container.project and other.project and container.project.name == other.project.name
+    )
 
 
 def parse(value: str) -> Container | None:
@@ -168,15 +172,15 @@ def parse(value: str) -> Container | None:
         return None
 
 
-def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None) -> Container:
-    config, host_config = found["Config"], host_config or found["HostConfig"]
+def _container(inspected: dict[str, Any], host_config: dict[str, Any] | None = None) -> Container:
+    config, host_config = inspected["Config"], host_config or inspected["HostConfig"]
     labels = config.get("Labels") or {}
     environment = dict(pair.partition("=")[::2] for pair in config.get("Env") or ())
     if FORCE_LABEL in labels:
         environment.pop("ETCD_FORCE_NEW_CLUSTER", None)
     # Docker's files leave out the path of a volume. It is next to the containers' directory.
-    root = (found.get("HostnamePath") or "/var/lib/docker").rsplit("/containers/", 1)[0]
-    listed = found.get("Mounts") or (found.get("MountPoints") or {}).values()
+    root = (inspected.get("HostnamePath") or "/var/lib/docker").rsplit("/containers/", 1)[0]
+    listed = inspected.get("Mounts") or (inspected.get("MountPoints") or {}).values()
     mounts = [
         (mount.get("Source") or f"{root}/volumes/{mount['Name']}/_data", mount["Destination"])
         for mount in listed
@@ -188,9 +192,9 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
     if isinstance(entrypoint, str):  # Podman 4 joins the words.
         entrypoint = entrypoint.split()
     return Container(
-        id=found.get("Id") or found["ID"],
-        name=found["Name"].removeprefix("/"),
-        status=found["State"].get("Status", "unknown"),
+        id=inspected.get("Id") or inspected["ID"],
+        name=inspected["Name"].removeprefix("/"),
+        status=inspected["State"].get("Status", "unknown"),
         restart=host_config["RestartPolicy"]["Name"] or "no",
         created=Created(
             image=config["Image"],
@@ -199,14 +203,14 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
             environment=environment,
             directory=config.get("WorkingDir", ""),
             mounts=tuple(sorted(mounts)),
-            image_id=found.get("Image", ""),
+            image_id=inspected.get("Image", ""),
             volume_names=tuple(sorted((mount["Destination"], mount["Name"]) for mount in listed if mount.get("Name"))),
             user=config.get("User", ""),
             ports=tuple(
-                Port(one["HostIp"], int(one["HostPort"]), int(port.removesuffix("/tcp")))
+                Port(binding["HostIp"], int(binding["HostPort"]), int(port.removesuffix("/tcp")))
                 for port, bindings in (host_config.get("PortBindings") or {}).items()
-                for one in bindings or ()
-                if port.endswith("/tcp") and one["HostPort"].isdecimal()
+                for binding in bindings or ()
+                if port.endswith("/tcp") and binding["HostPort"].isdecimal()
             ),
             hosts=parse_hosts(host_config.get("ExtraHosts") or ()),
             tmpfs=tuple(tmpfs),

@@ -157,13 +157,13 @@ def is_of_etcd(text: str, path: str = "") -> bool:
     """
     try:
         bounded_yaml.check_limits(without_tabs(text), MAX_ALIASED_IN_CONFIG)
-        found = next(iter(yaml.safe_load_all(without_tabs(text))), None)
+        document = next(iter(yaml.safe_load_all(without_tabs(text))), None)
     except bounded_yaml.YamlLimitError as error:
         line, excess = locate_error(text, error)
         raise ManifestError(f"{path}, line {line}: expected YAML, found {excess}") from None
     except (yaml.YAMLError, ValueError):
         return True
-    meta = found.get("metadata") if isinstance(found, dict) else None
+    meta = document.get("metadata") if isinstance(document, dict) else None
     if not isinstance(meta, dict):
         return False
     labels = meta.get("labels")
@@ -200,9 +200,9 @@ def _end_of_lines(text: str, value: yaml.Node) -> int:
 
 def _differ_only_by_probe(text: str, edited: str) -> bool:
     try:
-        before, after = (bounded_yaml.load(without_tabs(one)) for one in (text, edited))
+        before, after = (bounded_yaml.load(without_tabs(version)) for version in (text, edited))
     except yaml.YAMLError:
         return False
-    for one in before["spec"]["containers"]:
-        one.pop(PROBE, None)
+    for container in before["spec"]["containers"]:
+        container.pop(PROBE, None)
     return bool(before == after)

@@ -15,7 +15,7 @@ Volumes = tuple[tuple[str, str], ...]
 
 def of_unit(bind_paths: str) -> Volumes:
     """Return the volumes in BindPaths=, as `systemctl show` prints it."""
-    binds = (one.removeprefix("-").partition(":") for one in bind_paths.split())
+    binds = (bind.removeprefix("-").partition(":") for bind in bind_paths.split())
     return tuple((source, rest.partition(":")[0]) for source, _, rest in binds)
 
 
@@ -29,13 +29,13 @@ def remapped_directories(conf: EtcdConfig, volumes: Volumes) -> Iterator[tuple[s
     if conf.launch is not None and conf.launch.image:  # its paths are the host's already, unless a volume splits them
         volumes = conf.launch.volumes if conf.file("data-dir") == conf.file_for_etcd("data-dir") else ()
     # systemd expands the variables of etcd.conf at start, but `systemctl show` does not.
-    known = [[Template(one).safe_substitute(conf.environment).rstrip("/") for one in pair] for pair in volumes]
+    known = [[Template(path).safe_substitute(conf.environment).rstrip("/") for path in pair] for pair in volumes]
     # A volume inside the data directory may contain all of `member`, the WAL or the database.
     parts = f"{conf.snap_dir}/", f"{conf.wal_dir}/"
     inner = [to for _, to in known if to.startswith(f"{conf.data_dir}/") and any(p.startswith(f"{to}/") for p in parts)]
     for place in filter(None, (conf.data_dir, conf.own_wal_dir, *inner)):
         covering = [(target, source) for source, target in known if f"{place}/".startswith(f"{target}/")]
-        target, source = max(covering, key=lambda one: len(one[0]), default=("", ""))  # the innermost mount wins
+        target, source = max(covering, key=lambda mount: len(mount[0]), default=("", ""))  # the innermost mount wins
         on_host = normpath(source + place[len(target) :])
         if on_host != normpath(place):
             yield on_host, place

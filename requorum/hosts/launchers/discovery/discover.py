@@ -94,28 +94,28 @@ def discover(
         observed: The settings of the other members, for a host that shows too little of its own.
     """
     clues = launchers.Clues(unit, given, tuple(filter(None, map(launcher_of, observed))))
-    found = _read(name, remote, discovery.command(clues.named_unit), discovery.parse)
-    found = replace(found, peer_projects=tuple(peers))
+    discovered = _read(name, remote, discovery.command(clues.named_unit), discovery.parse)
+    discovered = replace(discovered, peer_projects=tuple(peers))
     try:
-        return _identify(name, remote, found, clues, observed)
+        return _identify(name, remote, discovered, clues, observed)
     except DiscoveryError as error:
-        error.traces = Traces(tuple(found.processes), (*found.data, *found.volume_data))
+        error.traces = Traces(tuple(discovered.processes), (*discovered.data, *discovered.volume_data))
         raise
 
 
 def _identify(
-    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
 ) -> Deployment:
-    _refuse(_check_definitions(name, remote, found, clues.named_unit))
-    deployment = _find_deployment(name, remote, found, clues, observed)
+    _refuse(_check_definitions(name, remote, discovered, clues.named_unit))
+    deployment = _find_deployment(name, remote, discovered, clues, observed)
     conf = deployment.conf
     if not launcher_of(conf):
-        programs = companions.find_for_definition(found, deployment.unit, conf.launch if conf else None)
+        programs = companions.find_for_definition(discovered, deployment.unit, conf.launch if conf else None)
         deployment = replace(deployment, companions=programs)
     if conf is None:
         return deployment
-    _refuse(_with_files(name, remote, found, lambda known: _check_paths(name, known, conf)))
-    return replace(deployment, neighbour_data=find_neighbour_data(found, conf))
+    _refuse(_with_files(name, remote, discovered, lambda known: _check_paths(name, known, conf)))
+    return replace(deployment, neighbour_data=find_neighbour_data(discovered, conf))
 
 
 def can_help_peers(conf: EtcdConfig) -> bool:
@@ -123,38 +123,38 @@ def can_help_peers(conf: EtcdConfig) -> bool:
     return bool(project_of(conf) or launcher_of(conf))
 
 
-def _check_paths(name: str, found: Discovered, conf: EtcdConfig) -> Problem | None:
+def _check_paths(name: str, discovered: Discovered, conf: EtcdConfig) -> Problem | None:
     """Return the refusal if the member has another root directory, in which its paths lead to other data than the host's."""
-    if not found.confined or found.is_run_by_platform or conf.launch is None or conf.launch.image:
+    if not discovered.confined or discovered.is_run_by_platform or conf.launch is None or conf.launch.image:
         return None
     for path in (conf.snap_dir, conf.wal_dir):
-        subjects = {pid: f"/proc/{pid}/root{path}" for pid in found.processes}
-        views = ask(found.files, "ask_view", "view", subjects.values())
-        for pid in found.confined:
+        subjects = {pid: f"/proc/{pid}/root{path}" for pid in discovered.processes}
+        views = ask(discovered.files, "ask_view", "view", subjects.values())
+        for pid in discovered.confined:
             if views[subjects[pid]] == "other" and "same" not in views.values():
                 return foreign.other_root(name, pid, path)
     return None
 
 
 def _find_deployment(
-    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
 ) -> Deployment:
-    needs_launcher = clues.given.start_command or not _has_definition(found, clues.unit)
-    if needs_launcher and (deployment := _discover_launcher(name, remote, found, clues, observed)):
+    needs_launcher = clues.given.start_command or not _has_definition(discovered, clues.unit)
+    if needs_launcher and (deployment := _discover_launcher(name, remote, discovered, clues, observed)):
         return deployment
     try:
-        defined, is_data_only = _with_files(name, remote, found, lambda known: _interpret(name, known, clues.unit))
+        defined, is_data_only = _with_files(name, remote, discovered, lambda known: _interpret(name, known, clues.unit))
     except OpaqueUnitError as error:
-        if deployment := _discover_launcher(name, remote, found, replace(clues, opaque_unit=error.unit), observed):
+        if deployment := _discover_launcher(name, remote, discovered, replace(clues, opaque_unit=error.unit), observed):
             return deployment
         raise unknown_launcher(name, f"Requorum cannot follow {error.unit} to etcd.") from None
-    _refuse(_check_rivals(name, remote, found, clues, defined))
+    _refuse(_check_rivals(name, remote, discovered, clues, defined))
     if not is_data_only:
         return defined
     if defined.unit != DOCKER:
         clues = replace(clues, opaque_unit=defined.unit)
     # A Compose service whose container was removed has no launcher. The preconditions then name its read-only files.
-    return _discover_launcher(name, remote, found, clues, observed) or defined
+    return _discover_launcher(name, remote, discovered, clues, observed) or defined
 
 
 class _Interpreted(NamedTuple):
@@ -162,45 +162,47 @@ class _Interpreted(NamedTuple):
     is_data_only: bool
 
 
-def _interpret(name: str, found: Discovered, unit: str) -> _Interpreted:
-    deployment = interpret(name, found, unit)
-    return _Interpreted(deployment, _must_keep_definition(found, deployment))
+def _interpret(name: str, discovered: Discovered, unit: str) -> _Interpreted:
+    deployment = interpret(name, discovered, unit)
+    return _Interpreted(deployment, _must_keep_definition(discovered, deployment))
 
 
-def _must_keep_definition(found: Discovered, deployment: Deployment) -> bool:
+def _must_keep_definition(discovered: Discovered, deployment: Deployment) -> bool:
     """Return whether a recovery may change only data, although it understands the definition. Raises UnreadFileError."""
     conf = deployment.conf
-    is_unit = any(unit.name == deployment.unit for unit in found.candidates)
+    is_unit = any(unit.name == deployment.unit for unit in discovered.candidates)
     # The kubelet has no commands that stop and start one pod.
     if conf is None or deployment.unit == KUBELET or not (is_unit or project_of(conf)):
         return False
     # Only the runtime that has placed a fence removes it, so a remount must not change the runtime of a fenced host.
-    if found.has_compose_fence or any(unit.is_fenced for unit in found.candidates):
+    if discovered.has_compose_fence or any(unit.is_fenced for unit in discovered.candidates):
         return False
-    if read_only.is_definition_read_only(conf, found.files):
+    if read_only.is_definition_read_only(conf, discovered.files):
         return True
     data_fence = f"{conf.data_dir}/{FENCE_NAME}"
-    if found.has_record and data_fence not in found.files:
+    if discovered.has_record and data_fence not in discovered.files:
         raise UnreadFileError(data_fence)
-    return data_fence in found.files.texts
+    return data_fence in discovered.files.texts
 
 
 def _check_rivals(
-    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, deployment: Deployment
+    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, deployment: Deployment
 ) -> Problem | None:
     """Return the refusal if nobody has named the unit, and it may as well belong to another application.
 
     The member may then be a plain container or a program of supervisord, even one that has stopped.
     """
     conf = deployment.conf
-    if clues.unit or conf is None or deployment.unit in (DOCKER, KUBELET) or found.is_run_by_platform:
+    if clues.unit or conf is None or deployment.unit in (DOCKER, KUBELET) or discovered.is_run_by_platform:
         return None
-    if any(unit.is_fenced for unit in found.candidates):  # A recovery that has begun must be able to end.
+    if any(unit.is_fenced for unit in discovered.candidates):  # A recovery that has begun must be able to end.
         return None
-    if found.has_supervisord:
-        files = _read(name, remote, config_files.command([], first_questions(found)), parse_files)
-        found = replace(found, files=found.files | files)
-    rivals = _with_files(name, remote, found, lambda known: launchers.find_rivals(known, clues, deployment.unit, conf))
+    if discovered.has_supervisord:
+        files = _read(name, remote, config_files.command([], first_questions(discovered)), parse_files)
+        discovered = replace(discovered, files=discovered.files | files)
+    rivals = _with_files(
+        name, remote, discovered, lambda known: launchers.find_rivals(known, clues, deployment.unit, conf)
+    )
     if not rivals:
         return None
     summary = (
@@ -214,46 +216,50 @@ def _check_rivals(
     return Problem("unit-ambiguous", name, summary, remedy)
 
 
-def _has_definition(found: Discovered, unit: str) -> bool:
+def _has_definition(discovered: Discovered, unit: str) -> bool:
     """Return whether a unit, a static pod or a Compose service appears to describe the member."""
-    if unit == DOCKER and not foreign.likely_members(found):
+    if unit == DOCKER and not foreign.likely_members(discovered):
         return True
-    is_compose = found.has_compose_fence or (foreign.has_member_service(found) and unit in ("", DOCKER))
-    return bool(is_compose or found.rootless or member_launches(found, unit))
+    is_compose = discovered.has_compose_fence or (foreign.has_member_service(discovered) and unit in ("", DOCKER))
+    return bool(is_compose or discovered.rootless or member_launches(discovered, unit))
 
 
 def _discover_launcher(
-    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
 ) -> Deployment | None:
     """Return the deployment of a member that can only be stopped and started; None if the host shows no launcher."""
     if clues.given.start_command:
-        _refuse(foreign.check_commands_apply(name, found))
-    questions = f'traces() {{\n{foreign.COMMAND}}}\nanswer traces "$(traces)"\n{first_questions(found)}'
+        _refuse(foreign.check_commands_apply(name, discovered))
+    questions = f'traces() {{\n{foreign.COMMAND}}}\nanswer traces "$(traces)"\n{first_questions(discovered)}'
     files = _read(name, remote, config_files.command([RECORD], questions), parse_files)
-    found = replace(found, files=found.files | files, containers=(*found.containers, *podman_containers(files)))
-    if recorded := recorded_launcher(found):
+    discovered = replace(
+        discovered, files=discovered.files | files, containers=(*discovered.containers, *podman_containers(files))
+    )
+    if recorded := recorded_launcher(discovered):
         clues = replace(clues, earlier=(recorded,))
-    if not (clues.named_unit and found.runs_in(clues.named_unit)):
-        identified = member_container.identify(found, all_containers(files), clues.given.stop_command)
-        found = member_container.with_members(found, identified)
-    found = launchers.without_leftovers(found, clues)
+    if not (clues.named_unit and discovered.runs_in(clues.named_unit)):
+        identified = member_container.identify(discovered, all_containers(files), clues.given.stop_command)
+        discovered = member_container.with_members(discovered, identified)
+    discovered = launchers.without_leftovers(discovered, clues)
     if not clues.opaque_unit:
-        _refuse(foreign.find_owner(name, found, files.answers.get("traces", "")))
-        if passes_usual_file(found, clues.unit) and not (clues.given.start_command or foreign.likely_members(found)):
+        _refuse(foreign.find_owner(name, discovered, files.answers.get("traces", "")))
+        if passes_usual_file(discovered, clues.unit) and not (
+            clues.given.start_command or foreign.likely_members(discovered)
+        ):
             return None
-    found = _with_wanted_units(name, remote, found, clues)
-    recognized = _with_files(name, remote, found, lambda known: launchers.recognize(name, known, clues))
-    alike = _find_alike(name, remote, found, observed)
+    discovered = _with_wanted_units(name, remote, discovered, clues)
+    recognized = _with_files(name, remote, discovered, lambda known: launchers.recognize(name, known, clues))
+    alike = _find_alike(name, remote, discovered, observed)
     is_guess = False
     if alike is None and not observed and (recognized is None or recognized.uses_engine):
-        containers = all_containers(found.files)
-        alike = _with_files(name, remote, found, lambda known: member_container.find_by_data(known, containers))
+        containers = all_containers(discovered.files)
+        alike = _with_files(name, remote, discovered, lambda known: member_container.find_by_data(known, containers))
         # Unless a launcher starts it, it counts only if it shows a member's settings, as in its log.
         is_guess = recognized is None
     if alike and (recognized is None or recognized.may_start(alike)):
-        found = _with_wanted_units(name, remote, member_container.with_members(found, [alike]), clues)
-        _refuse(foreign.find_owner(name, found, files.answers.get("traces", "")))
-        recognized = _with_files(name, remote, found, lambda known: launchers.recognize(name, known, clues))
+        discovered = _with_wanted_units(name, remote, member_container.with_members(discovered, [alike]), clues)
+        _refuse(foreign.find_owner(name, discovered, files.answers.get("traces", "")))
+        recognized = _with_files(name, remote, discovered, lambda known: launchers.recognize(name, known, clues))
     if recognized is None:
         return None
     launcher = recognized.launcher
@@ -261,61 +267,63 @@ def _discover_launcher(
     _refuse(foreign.check_wrapper(name, launcher.name, recognized.text))
     if container:
         _refuse(_check_entry(name, remote, container))
-    programs = companions.find_for_launcher(found, launcher, container)
-    unrelated = _with_files(name, remote, found, lambda known: launchers.find_unrelated_units(known, clues))
+    programs = companions.find_for_launcher(discovered, launcher, container)
+    unrelated = _with_files(name, remote, discovered, lambda known: launchers.find_unrelated_units(known, clues))
     settings = clues.given.settings
     try:
-        source = observe(name, remote, found, launcher, container, recognized.commands, settings, observed, unrelated)
+        source = observe(
+            name, remote, discovered, launcher, container, recognized.commands, settings, observed, unrelated
+        )
     except DiscoveryError as error:
-        others = {unit.name for unit in found.candidates} - {launcher.unit}
+        others = {unit.name for unit in discovered.candidates} - {launcher.unit}
         error.other_clusters = _with_files(
-            name, remote, found, lambda known: find_other_clusters(known, others, observed)
+            name, remote, discovered, lambda known: find_other_clusters(known, others, observed)
         )
         error.companions = programs
         must_observe = clues.given.start_command or clues.given.settings or clues.opaque_unit or recorded or container
         is_unknown = error.problem.code == "settings-unknown"
         if is_unknown and is_guess:
             return None
-        if is_unknown and not must_observe and has_member_in_usual_file(found, launcher.unit):
+        if is_unknown and not must_observe and has_member_in_usual_file(discovered, launcher.unit):
             return (
                 None  # That file is enough for checks and backups. The diagnosis reports what is wrong with the unit.
             )
         raise
     conf = source.parse({})
     if not container:
-        _refuse(_check_launch(name, remote, found, source.launch))
+        _refuse(_check_launch(name, remote, discovered, source.launch))
     launchers.require_lasting_data(name, recognized, conf)
-    neighbours = find_neighbours(found, source.launcher.unit, conf, is_named=bool(clues.unit))
+    neighbours = find_neighbours(discovered, source.launcher.unit, conf, is_named=bool(clues.unit))
     return Deployment(source.launcher.unit, source, conf, neighbours, companions=programs)
 
 
-def _with_wanted_units(name: str, remote: Remote, found: Discovered, clues: launchers.Clues) -> Discovered:
-    units = launchers.wanted_units(found, clues)
+def _with_wanted_units(name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues) -> Discovered:
+    units = launchers.wanted_units(discovered, clues)
     if not units:
-        return found
+        return discovered
     more = _read(name, remote, discovery.command(clues.named_unit, *units), discovery.parse)
-    return replace(found, candidates=more.candidates, accounts=more.accounts, files=found.files | more.files)
+    return replace(discovered, candidates=more.candidates, accounts=more.accounts, files=discovered.files | more.files)
 
 
-def _find_alike(name: str, remote: Remote, found: Discovered, observed: Sequence[EtcdConfig]) -> Container | None:
+def _find_alike(name: str, remote: Remote, discovered: Discovered, observed: Sequence[EtcdConfig]) -> Container | None:
     peers = [conf.launch for conf in observed if conf.launch and conf.launch.image]
-    containers = all_containers(found.files)
-    return _with_files(name, remote, found, lambda known: member_container.find_alike(known, containers, peers))
+    containers = all_containers(discovered.files)
+    return _with_files(name, remote, discovered, lambda known: member_container.find_alike(known, containers, peers))
 
 
-def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[Discovered], Found]) -> Found:
+def _with_files(name: str, remote: Remote, discovered: Discovered, judge: Callable[[Discovered], Found]) -> Found:
     """Return the result of `judge`, after reading from the host whatever it asks for."""
     while True:
         try:
-            return judge(found)
+            return judge(discovered)
         except UnreadFileError as error:
             questions = read_only.question_about(error.paths) if error.paths else ""
             files = _read(name, remote, config_files.command(error.paths, questions + error.questions), parse_files)
             files |= Files(missing=tuple(path for path in error.paths if path not in files))
-            if found.files | files == found.files:  # Asking again would never end.
+            if discovered.files | files == discovered.files:  # Asking again would never end.
                 expected = "an answer about how etcd is started"
                 raise RemoteError(name, expected=expected, found="none", advice=NOT_UNDERSTOOD) from None
-            found = replace(found, files=found.files | files)
+            discovered = replace(discovered, files=discovered.files | files)
 
 
 def _read(name: str, remote: Remote, command: str, parse: Callable[[str], Found]) -> Found:
@@ -329,30 +337,40 @@ def _refuse(problem: Problem | None) -> None:
         raise DiscoveryError(problem)
 
 
-def _check_definitions(name: str, remote: Remote, found: Discovered, unit: str) -> Problem | None:
+def _check_definitions(name: str, remote: Remote, discovered: Discovered, unit: str) -> Problem | None:
     """Return the refusal of a unit or a Compose service. Only a project or an entry script takes a round trip."""
-    launches = member_launches(found, unit)
-    if not launches and (problem := _check_project(name, remote, found)):
+    launches = member_launches(discovered, unit)
+    if not launches and (problem := _check_project(name, remote, discovered)):
         return problem
-    service = foreign.sole_service(found)
+    service = foreign.sole_service(discovered)
     if service and not launches:
         return _check_entry(name, remote, service)
     if launches:
         return next(
-            filter(None, (_check_launch(name, remote, found, one) for one in launches if one and one.image)), None
+            filter(
+                None,
+                (_check_launch(name, remote, discovered, launch) for launch in launches if launch and launch.image),
+            ),
+            None,
         )
     return None
 
 
-def _check_project(name: str, remote: Remote, found: Discovered) -> Problem | None:
-    project = foreign.sole_project(found)
-    if project is None or found.has_compose_fence:  # A recovery that has begun must be able to end.
+def _check_project(name: str, remote: Remote, discovered: Discovered) -> Problem | None:
+    project = foreign.sole_project(discovered)
+    if project is None or discovered.has_compose_fence:  # A recovery that has begun must be able to end.
         return None
-    return _with_files(name, remote, found, lambda known: compose_members.check_single_member(name, known, project))
+    return _with_files(
+        name, remote, discovered, lambda known: compose_members.check_single_member(name, known, project)
+    )
 
 
-def _check_launch(name: str, remote: Remote, found: Discovered, launch: Launch) -> Problem | None:
-    existing = (one for one in found.containers if (one.name, one.created.image) == (launch.container, launch.image))
+def _check_launch(name: str, remote: Remote, discovered: Discovered, launch: Launch) -> Problem | None:
+    existing = (
+        container
+        for container in discovered.containers
+        if (container.name, container.created.image) == (launch.container, launch.image)
+    )
     if not launch.executable and (container := next(existing, None)):
         return _check_entry(name, remote, container)
     mounts, data_dir = [to for _, to in launch.volumes], host_path(bitnami.DATA_DIR, launch.volumes)

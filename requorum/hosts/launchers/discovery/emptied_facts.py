@@ -72,8 +72,10 @@ def search_data(
         if is_above or not data_dir:
             hidden.append(place)
     folders = {posixpath.dirname(path) for path in answers.get("file", ())}
-    found = {folder.removesuffix("/snap").removesuffix("/wal") for folder in folders}
-    members = sorted(found - {posixpath.join(directory, "member") for directory in foreign if directory != data_dir})
+    member_dirs = {folder.removesuffix("/snap").removesuffix("/wal") for folder in folders}
+    members = sorted(
+        member_dirs - {posixpath.join(directory, "member") for directory in foreign if directory != data_dir}
+    )
     data = tuple(member for member in members if not _is_blank(remote, member, folders))
     return DataSearch(data, tuple(dict.fromkeys(hidden)), "searched" in answers, len(data) < len(members))
 

@@ -91,40 +91,42 @@ class Recognized:
         return self.launcher.kind == "commands"
 
 
-def without_leftovers(found: Discovered, clues: Clues) -> Discovered:
+def without_leftovers(discovered: Discovered, clues: Clues) -> Discovered:
     """Leave out other stopped containers if the member's is known. Once it is stopped, it looks like them."""
     commands = [clues.given.start_command or " ".join(launcher.start for launcher in clues.earlier)]
-    commands += unit_commands(found.files).values()
+    commands += unit_commands(discovered.files).values()
     for command in filter(_ENGINE.search, commands):
-        meant = [container for container in found.containers if _mentions(command, container.name)]
-        if len(meant) == 1 and foreign.likely_members(replace(found, containers=tuple(meant))):
-            kept = [other for other in found.containers if other in meant or other.project or not other.stays_stopped]
-            return replace(found, containers=tuple(kept))
+        meant = [container for container in discovered.containers if _mentions(command, container.name)]
+        if len(meant) == 1 and foreign.likely_members(replace(discovered, containers=tuple(meant))):
+            kept = [
+                other for other in discovered.containers if other in meant or other.project or not other.stays_stopped
+            ]
+            return replace(discovered, containers=tuple(kept))
     # The advice for changing a setting leaves the previous container under such a name.
-    set_aside = tuple(f"{container.name}-old" for container in found.containers)
-    kept = [other for other in found.containers if other.is_in_use or not other.name.startswith(set_aside)]
-    return replace(found, containers=tuple(kept))
+    set_aside = tuple(f"{container.name}-old" for container in discovered.containers)
+    kept = [other for other in discovered.containers if other.is_in_use or not other.name.startswith(set_aside)]
+    return replace(discovered, containers=tuple(kept))
 
 
-def find_unrelated_units(found: Discovered, clues: Clues) -> list[str]:
+def find_unrelated_units(discovered: Discovered, clues: Clues) -> list[str]:
     """Return the units that start an etcd, and that nothing connects with the inventory's start command."""
     start = clues.given.start_command
     if not start:
         return []
-    own = _with_scripts(found, Launcher("commands", "", start, ""), [Started(start)])
+    own = _with_scripts(discovered, Launcher("commands", "", start, ""), [Started(start)])
     text = f"{own.text}\n{clues.given.stop_command}"
     runs_etcd_itself = _runs_etcd(own.text) and not re.search(r"\b(systemctl|service)\b", text)
     units = []
-    for unit in found.candidates:
+    for unit in discovered.candidates:
         name = unit.name.removesuffix(".service")
-        if unit.is_shared or _is_named(found, unit.name, clues.named_unit):
+        if unit.is_shared or _is_named(discovered, unit.name, clues.named_unit):
             continue
         if not runs_etcd_itself and (
             MEMBER_NAME.fullmatch(name) or _mentions(text, name) or _mentions(text, unit.name)
         ):
             continue
-        other = _from_unit(found, unit)
-        starts_etcd = _runs_etcd(other.text) or unit.main_pid in found.processes
+        other = _from_unit(discovered, unit)
+        starts_etcd = _runs_etcd(other.text) or unit.main_pid in discovered.processes
         if starts_etcd and set(other.launcher.files).isdisjoint(own.launcher.files):
             units.append(unit.name)
     return units
@@ -135,41 +137,47 @@ def _runs_etcd(text: str) -> bool:
     return is_member_command("", [re.sub(r"\betcd[-_]?v?[0-9][0-9.]*(?=\s|$)", "etcd", text)])
 
 
-def without_processes_of(found: Discovered, units: Collection[str]) -> Discovered:
-    processes = {pid: group for pid, group in found.processes.items() if set(units).isdisjoint(group.split("/"))}
-    return replace(found, processes=processes, other_roots=tuple(pid for pid in found.other_roots if pid in processes))
+def without_processes_of(discovered: Discovered, units: Collection[str]) -> Discovered:
+    processes = {pid: group for pid, group in discovered.processes.items() if set(units).isdisjoint(group.split("/"))}
+    return replace(
+        discovered, processes=processes, other_roots=tuple(pid for pid in discovered.other_roots if pid in processes)
+    )
 
 
-def wanted_units(found: Discovered, clues: Clues) -> list[str]:
+def wanted_units(discovered: Discovered, clues: Clues) -> list[str]:
     """Return the units that may be the launcher, and that discovery has not printed."""
     names = clues.earlier_units
-    for container in foreign.likely_members(found):
-        names += _attached_units(found, container)
-    known = {unit.name for unit in found.candidates}
+    for container in foreign.likely_members(discovered):
+        names += _attached_units(discovered, container)
+    known = {unit.name for unit in discovered.candidates}
     return sorted(set(names) - known)
 
 
-def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
+def recognize(host: str, discovered: Discovered, clues: Clues) -> Recognized | None:
     """Return the member's launcher; None if the host shows none. Raises DiscoveryError."""
-    found = without_processes_of(found, find_unrelated_units(found, clues))
-    container = _choose_container(found, clues)
-    programs = _member_programs(found, clues)
-    choices = [_from_unit(found, unit) for unit in _own_units(found, clues, container, has_programs=bool(programs))]
-    choices += [_with_scripts(found, program.launcher(found.files), [_started(program)]) for program in programs]
+    discovered = without_processes_of(discovered, find_unrelated_units(discovered, clues))
+    container = _choose_container(discovered, clues)
+    programs = _member_programs(discovered, clues)
+    choices = [
+        _from_unit(discovered, unit) for unit in _own_units(discovered, clues, container, has_programs=bool(programs))
+    ]
+    choices += [
+        _with_scripts(discovered, program.launcher(discovered.files), [_started(program)]) for program in programs
+    ]
     if clues.named_unit:
-        choices = [choice for choice in choices if _is_named(found, choice.launcher.unit, clues.named_unit)]
+        choices = [choice for choice in choices if _is_named(discovered, choice.launcher.unit, clues.named_unit)]
     if clues.given.start_command:
-        choices = [_from_commands(found, clues, choices)]
+        choices = [_from_commands(discovered, clues, choices)]
     elif programs and not programs[0].is_controllable and not clues.unit:
         summary = f"etcd is {programs[0].phrase}, but {programs[0].files[0]} does not enable supervisorctl."
         raise unknown_launcher(host, summary, programs[0].daemon.unit)
     if container:
-        choices = _with_container(found, clues, choices, container)
+        choices = _with_container(discovered, clues, choices, container)
     if len(choices) > 1:
         summary = f"etcd may be started by {' or by '.join(choice.launcher.name for choice in choices)}."
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, advise_commands()))
     if not choices:
-        _require_podman_asked(host, found)
+        _require_podman_asked(host, discovered)
         return None
     chosen = choices[0]
     if not chosen.container and (creation := _CREATES.search(chosen.text)):
@@ -179,14 +187,14 @@ def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
     return chosen
 
 
-def find_rivals(found: Discovered, clues: Clues, unit: str, conf: EtcdConfig) -> dict[str, str]:
+def find_rivals(discovered: Discovered, clues: Clues, unit: str, conf: EtcdConfig) -> dict[str, str]:
     """Return what else starts an etcd beside a unit with these settings. Each maps to the unit that selects it, if any."""
-    rivals = {program.phrase: program.daemon.unit for program in _member_programs(found, clues)}
+    rivals = {program.phrase: program.daemon.unit for program in _member_programs(discovered, clues)}
     if (
         conf.launch and conf.launch.image
     ):  # The unit runs a container itself, so a container is no sign of a second etcd.
         return rivals
-    for container in members(found.containers, found.processes.values()):
+    for container in members(discovered.containers, discovered.processes.values()):
         if unit == SERVICE and not container.is_running:  # Beside the usual unit, that is most likely a leftover.
             continue
         # With the member's data directory, it is an earlier definition of the same member.
@@ -196,71 +204,75 @@ def find_rivals(found: Discovered, clues: Clues, unit: str, conf: EtcdConfig) ->
     return rivals
 
 
-def _require_podman_asked(host: str, found: Discovered) -> None:
-    if error := found.files.answers.get("podman-error"):
+def _require_podman_asked(host: str, discovered: Discovered) -> None:
+    if error := discovered.files.answers.get("podman-error"):
         summary = f"Podman's storage mentions etcd, but Podman does not list its containers: {error.splitlines()[-1]}"
         raise DiscoveryError(Problem("config-unreadable", host, summary, "This must work for root:\n  podman ps -a"))
 
 
-def _is_named(found: Discovered, unit: str, named: str) -> bool:
-    return unit == named or any(named in other.aliases for other in found.candidates if other.name == unit)
+def _is_named(discovered: Discovered, unit: str, named: str) -> bool:
+    return unit == named or any(named in other.aliases for other in discovered.candidates if other.name == unit)
 
 
 def _mentions(command: str, name: str) -> bool:
     return name in re.findall(r"[\w.:-]+", command)
 
 
-def _choose_container(found: Discovered, clues: Clues) -> Container | None:
+def _choose_container(discovered: Discovered, clues: Clues) -> Container | None:
     commands = f"{clues.given.start_command} {clues.given.stop_command}"
-    named = [container for container in found.containers if _mentions(commands, container.name)]
+    named = [container for container in discovered.containers if _mentions(commands, container.name)]
     if len(named) == 1 and _ENGINE.search(commands):
         return named[0]
-    containers = foreign.likely_members(found)
+    containers = foreign.likely_members(discovered)
     return containers[0] if len(containers) == 1 else None
 
 
-def _attached_units(found: Discovered, container: Container) -> list[str]:
+def _attached_units(discovered: Discovered, container: Container) -> list[str]:
     """Return the units that start this container and no other."""
     units = []
-    for unit, line in unit_commands(found.files).items():
+    for unit, line in unit_commands(discovered.files).items():
         start = _ATTACHES.search(line)
         if start and start[2] in (container.name, container.id, container.id[:12]):
             units.append(unit)
     return units
 
 
-def _own_units(found: Discovered, clues: Clues, container: Container | None, *, has_programs: bool) -> list[Candidate]:
+def _own_units(
+    discovered: Discovered, clues: Clues, container: Container | None, *, has_programs: bool
+) -> list[Candidate]:
     """Return the units that run nothing but the member, or the one that the operator has named."""
     if clues.named_unit:
-        named = [unit for unit in found.candidates if clues.named_unit in (unit.name, *unit.aliases)]
+        named = [unit for unit in discovered.candidates if clues.named_unit in (unit.name, *unit.aliases)]
         return [unit for unit in named if not (has_programs and unit.is_shared)]
-    attached = _attached_units(found, container) if container else []
+    attached = _attached_units(discovered, container) if container else []
     units = []
-    for unit in found.candidates:
-        if unit.is_shared or any(_NOT_A_MEMBER.search(command.line) for command in _read_commands(found, unit)):
+    for unit in discovered.candidates:
+        if unit.is_shared or any(_NOT_A_MEMBER.search(command.line) for command in _read_commands(discovered, unit)):
             continue
-        if unit.name in attached or _is_members_unit(found, clues, unit):
+        if unit.name in attached or _is_members_unit(discovered, clues, unit):
             units.append(unit)
-    in_use = [unit for unit in units if unit.is_in_use or found.runs_in(unit.name) or unit.name in clues.earlier_units]
-    if in_use or has_programs or (container and container.is_in_use) or found.processes:
+    in_use = [
+        unit for unit in units if unit.is_in_use or discovered.runs_in(unit.name) or unit.name in clues.earlier_units
+    ]
+    if in_use or has_programs or (container and container.is_in_use) or discovered.processes:
         return in_use
     return units
 
 
-def _is_members_unit(found: Discovered, clues: Clues, unit: Candidate) -> bool:
-    if not is_opaque(unit, found):
-        return bool(clues.given.start_command) and found.runs_in(unit.name)
+def _is_members_unit(discovered: Discovered, clues: Clues, unit: Candidate) -> bool:
+    if not is_opaque(unit, discovered):
+        return bool(clues.given.start_command) and discovered.runs_in(unit.name)
     if unit.name in clues.earlier_units:
         return True
     if MEMBER_NAME.fullmatch(unit.name.removesuffix(".service")):
         # Every Flatcar host has etcd-member.service.
         return unit.is_in_use or unit.name == SERVICE or any(path.startswith("/etc/") for path in unit.files)
-    runs_etcd = found.runs_in(unit.name)
-    if unit.type == "oneshot" or (found.processes and not runs_etcd):
+    runs_etcd = discovered.runs_in(unit.name)
+    if unit.type == "oneshot" or (discovered.processes and not runs_etcd):
         return False
-    if runs_etcd and ("etcd" in unit.name or unit.main_pid in found.processes):
+    if runs_etcd and ("etcd" in unit.name or unit.main_pid in discovered.processes):
         return True
-    return unit.is_in_use and _ends_with_etcd(_from_unit(found, unit).text)
+    return unit.is_in_use and _ends_with_etcd(_from_unit(discovered, unit).text)
 
 
 def _ends_with_etcd(script: str) -> bool:
@@ -269,10 +281,10 @@ def _ends_with_etcd(script: str) -> bool:
     return is_member_command("", [last]) and not re.search(r"(?m)[^&]&\s*$", script)
 
 
-def _read_commands(found: Discovered, unit: Candidate) -> list[Started]:
-    files = unit_command.Files(found.files.texts)
+def _read_commands(discovered: Discovered, unit: Candidate) -> list[Started]:
+    files = unit_command.Files(discovered.files.texts)
     try:
-        service = Service(unit.files, specifiers_of(unit.name, found.specifiers), files, found.accounts)
+        service = Service(unit.files, specifiers_of(unit.name, discovered.specifiers), files, discovered.accounts)
         commands = service.commands()
     except ConfigError:
         return []
@@ -285,20 +297,20 @@ def _read_commands(found: Discovered, unit: Candidate) -> list[Started]:
     return started
 
 
-def _from_unit(found: Discovered, unit: Candidate) -> Recognized:
+def _from_unit(discovered: Discovered, unit: Candidate) -> Recognized:
     name = shlex.quote(unit.name)
     files = tuple(path for path in unit.files if not path.startswith("/run/"))
     launcher = Launcher("unit", unit.name, f"systemctl start {name}", f"systemctl stop {name}", unit.name, files=files)
-    recognized = _with_scripts(found, launcher, _read_commands(found, unit))
+    recognized = _with_scripts(discovered, launcher, _read_commands(discovered, unit))
     text = recognized.text
     for path in unit.files:
-        text += "".join(re.findall(r"\nExecStartPre=.*", found.files.texts.get(path, "")))
+        text += "".join(re.findall(r"\nExecStartPre=.*", discovered.files.texts.get(path, "")))
     return replace(recognized, text=text)
 
 
-def _with_scripts(found: Discovered, launcher: Launcher, commands: Sequence[Started]) -> Recognized:
+def _with_scripts(discovered: Discovered, launcher: Launcher, commands: Sequence[Started]) -> Recognized:
     paths = [path for command in commands for path in script_paths(command.line, command.directory)]
-    scripts = read_scripts(found.files, paths)
+    scripts = read_scripts(discovered.files, paths)
     launcher = replace(launcher, files=tuple(dict.fromkeys((*launcher.files, *scripts))))
     text = "\n".join((*(command.line for command in commands), *scripts.values()))
     return Recognized(launcher, tuple(commands), text=text)
@@ -308,21 +320,21 @@ def _started(program: Program) -> Started:
     return Started(program.command, program.directory, program.user, program.environment)
 
 
-def _member_programs(found: Discovered, clues: Clues) -> list[Program]:
+def _member_programs(discovered: Discovered, clues: Clues) -> list[Program]:
     """Return the programs of supervisord that may be the member. One that runs is not preferred to one that has failed."""
-    programs = supervisord.read_programs(found.files, found.specifiers.get("H", ""))
+    programs = supervisord.read_programs(discovered.files, discovered.specifiers.get("H", ""))
     named = [program for program in programs if _mentions(clues.given.start_command, program.target)]
     if named and "supervisorctl" in clues.given.start_command:
         return named
     # This reads the scripts of all programs in one round trip.
     read_scripts(
-        found.files, [path for program in programs for path in script_paths(program.command, program.directory)]
+        discovered.files, [path for program in programs for path in script_paths(program.command, program.directory)]
     )
-    running = answers_about(found.files, "program").values()
+    running = answers_about(discovered.files, "program").values()
     earlier = [launcher.name for launcher in clues.earlier]
     chosen = []
     for program in programs:
-        scripts = read_scripts(found.files, script_paths(program.command, program.directory))
+        scripts = read_scripts(discovered.files, script_paths(program.command, program.directory))
         text = "\n".join((program.command, *scripts.values()))
         if _NOT_A_MEMBER.search(text):
             continue
@@ -332,7 +344,7 @@ def _member_programs(found: Discovered, clues: Clues) -> list[Program]:
     return chosen
 
 
-def _from_commands(found: Discovered, clues: Clues, detected: Sequence[Recognized]) -> Recognized:
+def _from_commands(discovered: Discovered, clues: Clues, detected: Sequence[Recognized]) -> Recognized:
     """Return the inventory's commands, with the log and the definition of what they are seen to start."""
     start = clues.given.start_command
     launcher = Launcher("commands", "the inventory's start command", start, clues.given.stop_command)
@@ -342,23 +354,23 @@ def _from_commands(found: Discovered, clues: Clues, detected: Sequence[Recognize
         is_supervised = choice.launcher.kind == "supervisord" and "supervisor" in start
         if (
             is_supervised
-            or found.runs_in(choice.launcher.unit)
-            or _is_named(found, choice.launcher.unit, clues.named_unit)
+            or discovered.runs_in(choice.launcher.unit)
+            or _is_named(discovered, choice.launcher.unit, clues.named_unit)
         ):
             related.append(choice)
     if len(related) != 1:
-        return _with_scripts(found, launcher, commands)
+        return _with_scripts(discovered, launcher, commands)
     inner = related[0].launcher
     launcher = replace(launcher, unit=inner.unit, log_files=inner.log_files, files=inner.files)
-    recognized = _with_scripts(found, launcher, [*commands, *related[0].commands])
+    recognized = _with_scripts(discovered, launcher, [*commands, *related[0].commands])
     return replace(recognized, text=f"{recognized.text}\n{related[0].text}")
 
 
 def _with_container(
-    found: Discovered, clues: Clues, choices: Sequence[Recognized], container: Container
+    discovered: Discovered, clues: Clues, choices: Sequence[Recognized], container: Container
 ) -> list[Recognized]:
     """Give the container to the launchers that start it. If there is none, it may be a launcher itself."""
-    groups = found.processes.values()
+    groups = discovered.processes.values()
     runs_elsewhere = bool(groups) and not container.is_running
     is_only_etcd = bool(groups) and all(container.id in group for group in groups)
     was_in_container = any(launcher.engine for launcher in clues.earlier) and not runs_elsewhere

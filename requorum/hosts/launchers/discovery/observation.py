@@ -46,16 +46,16 @@ _PEER_TLS_FILES = tuple(f"peer-{name}" for name in TLS_FILES)
 _DATA = "the member's data"
 
 
-def recorded_launcher(found: Discovered) -> Launcher | None:
+def recorded_launcher(discovered: Discovered) -> Launcher | None:
     """Return the launcher that a recovery has saved on the host. The operator's own commands are not saved."""
-    record = parse_record(found.files.texts.get(RECORD, ""))
+    record = parse_record(discovered.files.texts.get(RECORD, ""))
     return record.launcher if record and record.launcher.start else None
 
 
 def observe(
     name: str,
     remote: Remote,
-    found: Discovered,
+    discovered: Discovered,
     launcher: Launcher,
     container: Container | None,
     commands: Sequence[Started],
@@ -67,11 +67,11 @@ def observe(
 
     A process in one of `unrelated_units` counts only if its settings show that it is the member.
     """
-    record = parse_record(found.files.texts.get(RECORD, ""))
+    record = parse_record(discovered.files.texts.get(RECORD, ""))
     if record and record.launcher.kind != launcher.kind:
         record = None
     launcher = replace(launcher, unit=launcher.unit or find_unit(launcher.start))
-    sources = Sources(remote, found, launcher, container, _describe_container(container, record))
+    sources = Sources(remote, discovered, launcher, container, _describe_container(container, record))
     sources.prefetch(commands)
 
     inventory = Observation("the inventory").adding(given)
@@ -80,7 +80,7 @@ def observe(
     processes = sources.read_trial()
     if not processes:
         for pid, process in sources.read_processes().items():
-            is_unrelated = not set(unrelated_units).isdisjoint(found.processes.get(pid, "").split("/"))
+            is_unrelated = not set(unrelated_units).isdisjoint(discovered.processes.get(pid, "").split("/"))
             if _may_be_member(process, expected, peers, is_unrelated=is_unrelated):
                 processes[pid] = process
     pid = _choose_process(name, processes, expected)

@@ -73,14 +73,14 @@ class _Service:
         return {port.published for port in self.rendered.ports}
 
 
-def check_single_member(host: str, found: Discovered, project: Project) -> Problem | None:
+def check_single_member(host: str, discovered: Discovered, project: Project) -> Problem | None:
     """Return the refusal if the project has another member on this host than `project.service`. Raises UnreadFileError."""
     containers = {}
-    for container in members(found.containers, found.processes.values()):
+    for container in members(discovered.containers, discovered.processes.values()):
         if container.project and container.project.name == project.name:
             containers[container.project.service] = container
 
-    services = {service.name: service for service in _read_services(project, found.files)}
+    services = {service.name: service for service in _read_services(project, discovered.files)}
     if project.service in services:
         started = {name for name, container in containers.items() if container.status != "created"}
         names = _members_on_host(services[project.service], list(services.values()), started)
@@ -92,7 +92,7 @@ def check_single_member(host: str, found: Discovered, project: Project) -> Probl
     for name in names:
         if name not in containers:
             volumes = [mount.volume for mount in services[name].rendered.mounts if mount.volume]
-            container_engine.ask_volumes("docker", volumes, found.files)
+            container_engine.ask_volumes("docker", volumes, discovered.files)
             containers[name] = services[name].container
     return _refusal(host, project, {name: containers[name].created for name in names})
 

@@ -52,7 +52,7 @@ def read_settings(host: str, project: Project, created: Created | None, files: F
         _require_compose(host, files)
         volumes = container_engine.volumes_in(files)
         service = _rendered(project, files, volumes)
-        names = [one.volume for one in service.mounts if one.volume]
+        names = [mount.volume for mount in service.mounts if mount.volume]
         container_engine.ask_volumes("docker", names, files)
         if not created:  # A container that was found confirms the data root.
             container_engine.require_located(host, "docker", names, files)
@@ -148,8 +148,10 @@ def _refuse_portainer(host: str, project: Project, files: Files) -> None:
 
 def _require_compose(host: str, files: Files) -> None:
     if (version := files.answers.get("no-plugin")) is not None:
-        found = f"only the separate program docker-compose {version}" if version else "no `docker compose`"
-        summary = f"etcd is a Compose service, but the host has {found}. Requorum needs the plugin, version 2 or later."
+        installed = f"only the separate program docker-compose {version}" if version else "no `docker compose`"
+        summary = (
+            f"etcd is a Compose service, but the host has {installed}. Requorum needs the plugin, version 2 or later."
+        )
         remedy = (
             "Install Compose as a plugin of Docker. It reads the same files, and installing it restarts no container. "
             "This must then work as root:\n  docker compose version"
@@ -183,17 +185,17 @@ def _image(name: str, created: Created | None, files: Files) -> Created:
     if answer is None:
         raise UnreadFileError(questions=ENGINE + _ask_image(name))
     try:
-        found = json.loads(answer)
+        inspected = json.loads(answer)
     except ValueError:
         return replace(created, image_id="") if created else Created()
-    config = found.get("Config") or {}
+    config = inspected.get("Config") or {}
     return Created(
         image=name,
         entrypoint=tuple(config.get("Entrypoint") or ()),
         command=tuple(config.get("Cmd") or ()),
         environment=dict(pair.partition("=")[::2] for pair in config.get("Env") or ()),
         directory=config.get("WorkingDir", ""),
-        image_id=found.get("Id", ""),
+        image_id=inspected.get("Id", ""),
         user=config.get("User", ""),
     )
 
@@ -302,20 +304,20 @@ def like_peers(peers: Sequence[Project], read: Callable[[str], str | None]) -> P
     It is for a host without a container: `docker compose down` also removes the labels that name the project.
     `read` returns the content of a file on the host, or None if there is none.
     """
-    found = set()
+    projects = set()
     for peer in peers:
         files = peer.files
         defaults = [[f"{peer.directory}/{name}" for name in names] for names in (_MAIN, _OVERRIDES)]
         if set(files) <= {path for paths in defaults for path in paths}:
             files = tuple(filter(None, (next(filter(read, paths), "") for paths in defaults)))
         if all(read(path) is not None for path in (*files, *peer.env_files)):
-            found |= {replace(peer, files=files, service=name) for name in member_services(files, read)}
-    return found.pop() if len(found) == 1 else None
+            projects |= {replace(peer, files=files, service=name) for name in member_services(files, read)}
+    return projects.pop() if len(projects) == 1 else None
 
 
 def member_services(files: Sequence[str], read: Callable[[str], str | None]) -> set[str]:
-    found = [one for path in files for one in _etcd_services(read(path) or "")]
-    return {name for name, signs in found if not any(signs.is_sidecar_of(other) for _, other in found)}
+    services = [service for path in files for service in _etcd_services(read(path) or "")]
+    return {name for name, signs in services if not any(signs.is_sidecar_of(other) for _, other in services)}
 
 
 def _etcd_services(text: str) -> Iterator[tuple[str, Signs]]:

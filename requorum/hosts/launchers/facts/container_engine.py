@@ -25,7 +25,7 @@ FUNCTIONS = (
 
 def ask_volumes(engine: str, names: Iterable[str], files: Files) -> None:
     """Raise UnreadFileError unless the engine has been asked about these volumes."""
-    if calls := "".join(f"ask_volume {shlex.quote(one)}\n" for one in names if f"volume {one}" not in files.answers):
+    if calls := "".join(f"ask_volume {shlex.quote(name)}\n" for name in names if f"volume {name}" not in files.answers):
         raise UnreadFileError(questions=assign(engine=engine) + FUNCTIONS + calls)
 
 
@@ -37,12 +37,12 @@ def volumes_in(files: Files) -> dict[str, Volume]:
 def _volume(answer: str) -> Volume:
     state, path, description = answer.split("\n", 2)
     try:
-        found = json.loads(description or "{}")
-        stored = {"device": found.get("MountDevice", ""), "o": found.get("MountOpts", "")}
+        inspected = json.loads(description or "{}")
+        stored = {"device": inspected.get("MountDevice", ""), "o": inspected.get("MountOpts", "")}
     except (ValueError, AttributeError):
         return Volume("")
-    path = found.get("Mountpoint", "") if state == "reported" else path
-    directory = directory_of(path, found.get("Driver") or "local", found.get("Options") or stored)
+    path = inspected.get("Mountpoint", "") if state == "reported" else path
+    directory = directory_of(path, inspected.get("Driver") or "local", inspected.get("Options") or stored)
     return Volume(directory, exists=state in ("reported", "stored"))
 
 

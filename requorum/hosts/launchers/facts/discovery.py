@@ -236,9 +236,12 @@ def _in_order(lines: list[tuple[str, str]], kind: str) -> list[str]:
 def recorded(output: str) -> str:
     """Return what may be recorded of the output of `command`: states and paths, but no file's content."""
     try:
-        found = parse(output)
+        discovered = parse(output)
     except ValueError:
         return omitted(output)
-    lines = [f"container={one.name} {one.created.image} {one.status}" for one in found.containers]
+    lines = [
+        f"container={container.name} {container.created.image} {container.status}"
+        for container in discovered.containers
+    ]
     lines += [line for line in output.split("\n") if not line.startswith(("container=", "program="))]
     return "\n".join(f"file={line.partition(' ')[2]}" if line.startswith("file=") else line for line in lines)

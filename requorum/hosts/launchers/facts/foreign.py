@@ -78,9 +78,11 @@ trace_statefulset_pods
 """Shell: prints the traces that `find_owner` needs besides those from discovery."""
 
 
-def likely_members(found: Discovered) -> list[Container]:
+def likely_members(discovered: Discovered) -> list[Container]:
     """Return etcd's containers, without leftovers if there are others. A recovery stops a Compose service itself."""
-    every = members(found.containers, found.processes.values()) or list(filter(_resembles_member, found.containers))
+    every = members(discovered.containers, discovered.processes.values()) or list(
+        filter(_resembles_member, discovered.containers)
+    )
     in_use = [container for container in every if container.is_in_use or container.is_member]
     return in_use or [container for container in every if container.project] or every
 
@@ -100,22 +102,22 @@ def has_member_variables(container: Container) -> bool:
     return not _MEMBER_VARIABLES.isdisjoint(container.created.environment)
 
 
-def has_member_service(found: Discovered) -> bool:
+def has_member_service(discovered: Discovered) -> bool:
     """Return whether the member is a Compose service whose command shows etcd, so that it is found while it is stopped."""
-    service = sole_service(found)
+    service = sole_service(discovered)
     return service is not None and is_member_command(service.created.image, service.created.words)
 
 
-def sole_service(found: Discovered) -> Container | None:
+def sole_service(discovered: Discovered) -> Container | None:
     """Return the container of a Compose service, if no other container may be the member."""
-    containers = likely_members(found)
-    services = {one.project and (one.project.name, one.project.service) for one in containers}
+    containers = likely_members(discovered)
+    services = {member.project and (member.project.name, member.project.service) for member in containers}
     return containers[0] if len(services) == 1 and containers[0].project else None
 
 
-def sole_project(found: Discovered) -> Project | None:
+def sole_project(discovered: Discovered) -> Project | None:
     """Return the Compose project to which every container belongs that may be a member."""
-    projects = [container.project for container in likely_members(found)]
+    projects = [container.project for container in likely_members(discovered)]
     names = {project and project.name for project in projects}
     return projects[0] if len(names) == 1 else None
 
@@ -131,12 +133,12 @@ def find_harmless_scripts(container: Container) -> tuple[str, ...]:
     return (bitnami.SCRIPTS,) if container.project and bitnami.RUN_SCRIPT in line and not has_peers else ()
 
 
-def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
+def find_owner(host: str, discovered: Discovered, output: str) -> Problem | None:
     """Return the refusal of an etcd that another tool manages, or of several. `output` is that of `COMMAND`."""
     traces: dict[str, list[str]] = {}
     for key, _, value in (line.partition("=") for line in output.splitlines()):
         traces.setdefault(key, []).append(value)
-    containers = likely_members(found)
+    containers = likely_members(discovered)
     if problem := _find_distribution(host, traces):
         return problem
     for tool in _ORCHESTRATORS:
@@ -149,7 +151,7 @@ def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
         remedy = f"{_OTHER_UNIT}\nIf they are members of one cluster, recover it by hand. "
         remedy += advise_by_hand(*_data_dirs(containers))
         return Problem("several-members-on-host", host, summary, remedy)
-    if "pod" in traces and not (containers or found.data or found.moved_manifests):
+    if "pod" in traces and not (containers or discovered.data or discovered.moved_manifests):
         return _stateful_set(host, traces["pod"], traces.get("pod-data", ()))
     return None
 
@@ -160,8 +162,8 @@ def _data_dirs(containers: Sequence[Container]) -> list[str]:
 
 def _listed(containers: Sequence[Container]) -> str:
     return "; ".join(
-        f"{one.name} (image {one.created.image}, {'Docker is stopped' if one.status == 'unknown' else one.status})"
-        for one in containers
+        f"{member.name} (image {member.created.image}, {'Docker is stopped' if member.status == 'unknown' else member.status})"
+        for member in containers
     )
 
 
@@ -187,14 +189,16 @@ def _stateful_set(host: str, pods: Sequence[str], data_dirs: Sequence[str]) -> P
     )
 
 
-def check_commands_apply(host: str, found: Discovered) -> Problem | None:
+def check_commands_apply(host: str, discovered: Discovered) -> Problem | None:
     """Return the refusal of start and stop commands on a host where they cannot replace what was detected."""
-    running = [f"process {pid}" for pid, group in found.processes.items() if re.search(r"/user@[1-9].*libpod", group)]
-    if running or (found.rootless and not found.processes):
-        return rootless(host, ", ".join((*found.rootless, *running)))
-    if found.is_run_by_platform:
-        summary = f"{found.unit} runs etcd here, so the start and stop commands do not apply."
-    elif found.has_compose_fence or any(unit.is_fenced for unit in found.candidates):
+    running = [
+        f"process {pid}" for pid, group in discovered.processes.items() if re.search(r"/user@[1-9].*libpod", group)
+    ]
+    if running or (discovered.rootless and not discovered.processes):
+        return rootless(host, ", ".join((*discovered.rootless, *running)))
+    if discovered.is_run_by_platform:
+        summary = f"{discovered.unit} runs etcd here, so the start and stop commands do not apply."
+    elif discovered.has_compose_fence or any(unit.is_fenced for unit in discovered.candidates):
         summary = "A recovery has fenced etcd's definition here, and the start command would not remove that fence."
     else:
         return None
@@ -330,8 +334,8 @@ def _find_distribution(host: str, traces: Mapping[str, Sequence[str]]) -> Proble
     if "sqlite" in role:
         summary = f"This server of {name} has no etcd data. It has a SQLite database, {server_dir}/db/state.db."
         return Problem("etcd-not-found", host, summary, "Requorum cannot recover SQLite. Do not use `--cluster-reset`.")
-    found = " and ".join(traces[program])
-    summary = f"This is a server of {name}, which manages its own etcd in {server_dir}. It has {found}."
+    evidence = " and ".join(traces[program])
+    summary = f"This is a server of {name}, which manages its own etcd in {server_dir}. It has {evidence}."
     remedy = (
         f"Set `runtime: {program}` under `etcd` in the inventory, and list every server. "
         f"Requorum then says what is wrong and what to run ({DISTRIBUTIONS_GUIDE}).\n"

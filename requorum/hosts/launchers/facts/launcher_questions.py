@@ -22,8 +22,8 @@ _OTHER_PROGRAMS = ("docker", "podman", "supervisord", "supervisorctl", "service"
 """Scripts whose text says nothing about this etcd."""
 
 
-def first_questions(found: Discovered) -> str:
-    processes = " ".join(map(str, found.processes))
+def first_questions(discovered: Discovered) -> str:
+    processes = " ".join(map(str, discovered.processes))
     calls = f"ask_units {UNIT_DIRECTORIES}\nask_processes {processes}\nask_supervisors\ntrue\n"
     return FUNCTIONS + docker.LIST + shell_script(_SCRIPT) + "ask_docker_containers\nask_podman\n" + calls
 

@@ -39,16 +39,16 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
         bin_dir: The directory of etcd's programs, if the inventory gives it.
         neighbours: The units whose etcd processes are not the member's.
     """
-    found = {"etcd_unit": unit, "etcd_neighbours": " ".join(neighbours)}
+    bound = {"etcd_unit": unit, "etcd_neighbours": " ".join(neighbours)}
     launcher = launcher_of(conf)
     runs_in_container = bool(bin_dir and launcher and launcher.engine)
-    found |= _programs(conf.launch if conf else None, bin_dir, runs_in_container=runs_in_container)
-    if (found["etcd_image"] or unit in IMAGE_UNITS) and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl
-        found["etcdctl_path"] = f"{TOOLS}/etcdctl"
+    bound |= _programs(conf.launch if conf else None, bin_dir, runs_in_container=runs_in_container)
+    if (bound["etcd_image"] or unit in IMAGE_UNITS) and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl
+        bound["etcdctl_path"] = f"{TOOLS}/etcdctl"
     if conf is not None:
         force = conf.settings.get("force-new-cluster")
         published = conf.client_ports | conf.peer_ports if conf.launch and conf.launch.ports else ()
-        found |= {
+        bound |= {
             "etcd_config_files": "\n".join(conf.texts),
             "etcd_credentials": "\n".join(source for source, _ in conf.credentials),
             "etcd_data_dir": conf.data_dir,
@@ -64,14 +64,14 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             **{variable_of(setting): conf.file(setting) for setting in TLS_FILES},
         }
     if project := project_of(conf):
-        found |= {
+        bound |= {
             "etcd_compose_project": project.name,
             "etcd_compose_service": project.service,
             "etcd_compose_directory": project.directory,
         }
     if conf is not None and isinstance(conf.source, ObservedSource):
-        found |= _launcher(conf.source, conf.data_dir)
-    return {name: value for name, value in found.items() if value}
+        bound |= _launcher(conf.source, conf.data_dir)
+    return {name: value for name, value in bound.items() if value}
 
 
 def _launcher(source: ObservedSource, data_dir: str) -> dict[str, str]:

@@ -122,7 +122,7 @@ class Compose(Runtime):
 
     def restart_obstacles(self, facts: HostFacts) -> list[Problem]:
         source, problems = _source(facts), self.image_problems(facts)
-        if differences := [one for one in source.differences if not (one.may_be_repair and facts.marker)]:
+        if differences := [change for change in source.differences if not (change.may_be_repair and facts.marker)]:
             problems.append(not_applied(facts.name, source, differences, starts=facts.api.is_healthy))
         return problems
 

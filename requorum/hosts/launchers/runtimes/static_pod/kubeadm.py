@@ -78,8 +78,8 @@ class KubeadmPod(StaticPod):
         """
         if not facts.unit.fenced:
             return []
-        found = facts.baseline
-        if found and found.written and (found.etcd, found.enabled) == ("inactive", "enabled"):
+        baseline = facts.baseline
+        if baseline and baseline.written and (baseline.etcd, baseline.enabled) == ("inactive", "enabled"):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
 

@@ -109,4 +109,4 @@ def _await_restart(facts: HostFacts, *, may_stay: bool = False) -> list[Change]:
     """Wait for the restart of a running pod that has data. An emptied pod crash-loops and is about to be fenced."""
     if facts.unit.runtime.manifest != MANIFEST or not facts.has_data:
         return []
-    return [AwaitPod(facts.name, one.pid, one.started, may_stay) for one in facts.processes[:1]]
+    return [AwaitPod(facts.name, process.pid, process.started, may_stay) for process in facts.processes[:1]]
