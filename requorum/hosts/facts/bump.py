@@ -146,7 +146,7 @@ def has_bumped_data(facts: HostFacts, marker: Marker) -> bool:
 def recorded_bumps(hosts: Iterable[HostFacts]) -> list[DatabaseBump | Restore]:
     """Return every bump and restore in the hosts' markers. Those of an unfinished recovery may not have been made yet."""
     markers = (marker for f in hosts for marker in (f.marker, f.forced_by, f.restored_by) if marker)
-    return [one for marker in markers for one in (marker.any_bump, marker.restore) if one]
+    return [bump for marker in markers for bump in (marker.any_bump, marker.restore) if bump]
 
 
 def is_bumped(facts: HostFacts) -> bool:

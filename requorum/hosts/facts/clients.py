@@ -136,10 +136,10 @@ class ClientState(ABC):
 
     def with_pending_restart(self: State, process: str) -> State:
         pending = {*self.pending_restarts, process}
-        return replace(self, pending_restarts=tuple(one for one in self.restart_files if one in pending))
+        return replace(self, pending_restarts=tuple(name for name in self.restart_files if name in pending))
 
     def without_pending_restart(self: State, process: str) -> State:
-        return replace(self, pending_restarts=tuple(one for one in self.pending_restarts if one != process))
+        return replace(self, pending_restarts=tuple(name for name in self.pending_restarts if name != process))
 
     def with_file(self: State, path: str, text: str | None) -> State:
         """Return the state after a file is written, or removed if `text` is None. Other files make no difference."""

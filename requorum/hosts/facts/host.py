@@ -224,7 +224,7 @@ class HostFacts:
         if self.conf.launch is not None and flag in self.conf.launch.flags:
             return True
         written = re.search(rf"(?<![\w-])--?{flag}(?![\w-])", self.unit.exec_start)
-        return bool(written) or any(one.has(flag) for one in self.processes)
+        return bool(written) or any(process.has(flag) for process in self.processes)
 
     @property
     def enabled_since(self) -> bool:

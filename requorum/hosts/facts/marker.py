@@ -43,8 +43,8 @@ REWRITE_ADVICE = "Write the file again on that host. Its content is in the repor
 class DamagedMarkerError(ValueError):
     """A marker is empty or malformed. Markers are written atomically, so a disk fault or a manual edit caused this."""
 
-    def __init__(self, path: str, found: str) -> None:
-        super().__init__(f"the recovery marker {path} is empty or damaged: {found}")
+    def __init__(self, path: str, damage: str) -> None:
+        super().__init__(f"the recovery marker {path} is empty or damaged: {damage}")
         if path == PATH:
             fallback = (
                 "If that report is lost, remove the file and finish the recovery. It can then no longer be rolled back."
@@ -191,18 +191,22 @@ class Marker:
         return json.dumps(self._as_dict(), indent=2) + "\n"
 
     def _as_dict(self) -> dict[str, object]:
-        values = {one.name: getattr(self, one.name) for one in fields(self)}
-        data = {one.name: values[one.name] for one in fields(self) if values[one.name] != one.default}
+        values = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
+        data = {
+            attribute.name: values[attribute.name]
+            for attribute in fields(self)
+            if values[attribute.name] != attribute.default
+        }
         if self.found is not None:
-            found = {**asdict(self.found), "files": dict(self.found.files)}
-            data["found"] = {key: value for key, value in found.items() if value != {}}
+            baseline = {**asdict(self.found), "files": dict(self.found.files)}
+            data["found"] = {key: value for key, value in baseline.items() if value != {}}
         if self.earlier is not None:
             data["earlier"] = self.earlier._as_dict()
         for name in ("restore", "bump", "database_bump", "decided"):
             if values[name] is not None:
                 data[name] = {key: value for key, value in asdict(values[name]).items() if value is not None}
         if self.repairs:
-            data["repairs"] = [{**asdict(one), "details": dict(one.details)} for one in self.repairs]
+            data["repairs"] = [{**asdict(repair), "details": dict(repair.details)} for repair in self.repairs]
         return data
 
 
@@ -241,13 +245,13 @@ def parse(output: str, path: str = PATH) -> Marker | None:
 def _from_dict(data: dict[str, Any]) -> Marker:
     """Build a marker. Missing keys get their defaults, and keys added by a later version are ignored."""
     known = _known_fields(Marker, data)
-    found, earlier = known.get("found"), known.get("earlier")
+    baseline, earlier = known.get("found"), known.get("earlier")
     return Marker(
         **{
             **known,
             "members": tuple(str(line) for line in known.get("members", ())),
             "unseen": tuple(str(name) for name in known.get("unseen", ())),
-            "found": _baseline(found) if found else None,
+            "found": _baseline(baseline) if baseline else None,
             "earlier": _from_dict(earlier) if earlier else None,
             "repairs": tuple(map(_repair, known.get("repairs", ()))),
             "decided": _decided(known["decided"]) if known.get("decided") else None,
@@ -261,8 +265,10 @@ def _from_dict(data: dict[str, Any]) -> Marker:
 
 def _restore(data: dict[str, Any]) -> Restore:
     members = tuple(
-        RestoredMember(**{**_known_fields(RestoredMember, one), "peer_urls": tuple(map(str, one.get("peer_urls")))})
-        for one in data.get("members", ())
+        RestoredMember(
+            **{**_known_fields(RestoredMember, member), "peer_urls": tuple(map(str, member.get("peer_urls")))}
+        )
+        for member in data.get("members", ())
     )
     if not members or not data.get("token"):
         raise ValueError("the restore has no members or no token")
@@ -289,8 +295,8 @@ def _repair(data: dict[str, Any]) -> RepairWork:
 
 
 def _decided(data: dict[str, Any]) -> Decided:
-    hosts = tuple(HostSeen(**_known_fields(HostSeen, one)) for one in data.get("hosts", ()))
-    if not all(isinstance(one.host, str) and min(one.revision, one.last_index) >= 0 for one in hosts):
+    hosts = tuple(HostSeen(**_known_fields(HostSeen, host)) for host in data.get("hosts", ()))
+    if not all(isinstance(seen.host, str) and min(seen.revision, seen.last_index) >= 0 for seen in hosts):
         raise ValueError("the recorded state of a host is invalid")
     replaced = tuple((str(host), int(member)) for host, member in data.get("replaced", ()))
     return Decided(tuple(map(str, data.get("flags", ()))), hosts, replaced)
@@ -306,7 +312,7 @@ def _baseline(data: dict[str, Any]) -> Baseline:
 
 
 def _known_fields(kind: type[Any], data: dict[str, Any]) -> dict[str, Any]:
-    names = {one.name for one in fields(kind)}
+    names = {attribute.name for attribute in fields(kind)}
     return {key: value for key, value in data.items() if key in names}
 
 

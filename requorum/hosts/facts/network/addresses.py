@@ -62,21 +62,24 @@ class Move:
 
     def applied_to(self, conf: EtcdConfig) -> EtcdConfig:
         """Return the settings with the new address. The file contents stay as they are."""
-        changed = {name: replace(one, value=self.settings.get(name, one.value)) for name, one in conf.settings.items()}
+        changed = {
+            name: replace(setting, value=self.settings.get(name, setting.value))
+            for name, setting in conf.settings.items()
+        }
         return replace(conf, settings=changed)
 
 
 def listens_at(conf: EtcdConfig, url: str, addresses: Iterable[str] = ()) -> bool:
     """Return whether the settings make etcd listen for peers with a URL's scheme and port, on one of `addresses` if given."""
     wanted, at = urlsplit(url), set(addresses)
-    listening = [urlsplit(one) for one in split_urls(conf.get("listen-peer-urls"))]
+    listening = [urlsplit(listen_url) for listen_url in split_urls(conf.get("listen-peer-urls"))]
     if not listening or not url.startswith("http"):
         return True
     is_published = bool(conf.launch and conf.launch.ports) and wanted.port in conf.peer_ports
     return any(
-        is_published or (one.port == wanted.port and (not at or one.hostname in {*at, "0.0.0.0", "::"}))
-        for one in listening
-        if one.scheme == wanted.scheme
+        is_published or (listener.port == wanted.port and (not at or listener.hostname in {*at, "0.0.0.0", "::"}))
+        for listener in listening
+        if listener.scheme == wanted.scheme
     )
 
 
@@ -97,11 +100,11 @@ def answering_command(urls: Iterable[str]) -> str:
 
 def parse_addresses(words: str) -> tuple[str, ...]:
     """Return the IP addresses among these words, in canonical form."""
-    found = []
+    addresses = []
     for word in words.split():
         with suppress(ValueError):
-            found.append(str(ip_address(word)))
-    return tuple(dict.fromkeys(found))
+            addresses.append(str(ip_address(word)))
+    return tuple(dict.fromkeys(addresses))
 
 
 def resolve_command(names: Iterable[str]) -> str:

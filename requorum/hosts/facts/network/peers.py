@@ -69,9 +69,9 @@ def parse(output: str, source: str, targets: Sequence[tuple[str, str]]) -> tuple
     """Return the links in the output of `command`. A probe that has not finished is left out."""
     said = {index: rest.partition(" ") for index, _, rest in (line.partition(" ") for line in output.splitlines())}
     return tuple(
-        Link(source, target, url, Outcome[found[0]], found[2])
+        Link(source, target, url, Outcome[answer[0]], answer[2])
         for index, (target, url) in enumerate(targets)
-        if (found := said.get(str(index))) and found[0] in Outcome.__members__
+        if (answer := said.get(str(index))) and answer[0] in Outcome.__members__
     )
 
 

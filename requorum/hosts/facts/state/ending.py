@@ -123,18 +123,18 @@ class _Run:
     def note(self, at: float, source: str, text: str) -> None:
         """Take in what the supervisor says of this run. The first statement about each detail counts."""
         end = self.end or Ending(at, at - self.began if self.began else 0)
-        if (found := _EXIT.search(text)) and end.status is None and not end.signal:
-            number = int(found[3] or found[4])
-            is_signal = found[2] in ("killed", "dumped") or 128 < number < 160
+        if (match := _EXIT.search(text)) and end.status is None and not end.signal:
+            number = int(match[3] or match[4])
+            is_signal = match[2] in ("killed", "dumped") or 128 < number < 160
             name = _SIGNALS.get(number % 128, str(number % 128)) if is_signal else ""
-            result = end.result or ("control" if (found[1] or "").lower() == "control" else "")
+            result = end.result or ("control" if (match[1] or "").lower() == "control" else "")
             self.end = replace(end, status=None if name else number, signal=name, result=result)
         elif "OOM killer" in text or (source, text.strip()) == ("engine", "oom"):
             self.end = replace(end, result="oom-kill")
         elif re.search("(?i)start(-pre)? operation timed out", text):
             self.end = replace(end, result="timeout")
-        elif (found := _RESULT.search(text)) and not end.result and "start-limit" not in found[1]:
-            self.end = replace(end, result=found[1])
+        elif (match := _RESULT.search(text)) and not end.result and "start-limit" not in match[1]:
+            self.end = replace(end, result=match[1])
         elif text.startswith(("Stopping ", "kill")) and not self.end:
             self.is_stopped = True
 
@@ -149,7 +149,7 @@ def parse(output: str) -> Ending | None:
     values = dict(line.partition("=")[::2] for line in lines if re.match(r"\w+=", line))
     if not values.get("now", "").isdecimal():
         return None
-    events = [(_time(line), found[5] or "", found[6]) for line in lines if (found := _LINE.match(line))]
+    events = [(_time(line), match[5] or "", match[6]) for line in lines if (match := _LINE.match(line))]
     if not any(source == "engine" for _, source, _ in events):
         logged = max((at for at, _, text in events if _EXIT.search(text)), default=0)
         events += [event for event in _events_in_states(lines, values) if event[0] >= logged + 1]
@@ -166,7 +166,7 @@ def parse(output: str) -> Ending | None:
     is_out_of_memory = end.signal == "KILL" and (bool(kills) or "OOMKilled:true" in lines)
     run = runs[-1]
     denied = _find_denied(run.errors, lines, values.get("User", ""))
-    stamps = [(float(found[1]), found[2]) for line in lines if (found := re.match(r"file ([\d.]+) (.+)", line))]
+    stamps = [(float(match[1]), match[2]) for line in lines if (match := re.match(r"file ([\d.]+) (.+)", line))]
     changed = [path for at, path in stamps if at > (run.began or end.at)]
     changed += [_RELOADED] * (values.get("NeedDaemonReload") == "yes")
     changed += (corrected := [path for path, (at, _) in denied.items() if at > end.at])
@@ -176,7 +176,7 @@ def parse(output: str) -> Ending | None:
     return replace(
         end,
         result="oom-kill" if is_out_of_memory else end.result,
-        times=len(list(takewhile(lambda one: one.manner == run.manner, reversed(runs)))),
+        times=len(list(takewhile(lambda earlier: earlier.manner == run.manner, reversed(runs)))),
         errors=run.errors,
         logged_causes=find_logged_causes(run.lines, without=MEASURED_ON_HOSTS),
         was_told_to_stop=any(re.search(_TOLD_TO_STOP, line) for line in run.lines),
@@ -184,7 +184,7 @@ def parse(output: str) -> Ending | None:
         has_served=any(READY in line for line in run.lines),
         has_loaded=run.has_loaded,
         is_restarted=is_restarted,
-        changed=tuple(dict.fromkeys("systemd's configuration" if one == _RELOADED else one for one in changed)),
+        changed=tuple(dict.fromkeys("systemd's configuration" if path == _RELOADED else path for path in changed)),
         memory_limit=min(map(int, limits), default=0),
         start_timeout=values.get("TimeoutStartUSec", ""),
         open_files=int(open_files) if open_files.isdecimal() else 0,
@@ -194,10 +194,10 @@ def parse(output: str) -> Ending | None:
 
 def _time(text: str) -> float:
     """Return the Unix time in a timestamp, or in containerd's nanoseconds. It is not positive if there is none."""
-    if found := re.search(_TIME, text):
+    if match := re.search(_TIME, text):
         with suppress(ValueError):
-            whole = datetime.strptime(f"{found[1]} {found[2]}{found[4].replace('UTC', 'Z')}", "%Y-%m-%d %H:%M:%S%z")
-            return whole.timestamp() + float(found[3] or 0)
+            whole = datetime.strptime(f"{match[1]} {match[2]}{match[4].replace('UTC', 'Z')}", "%Y-%m-%d %H:%M:%S%z")
+            return whole.timestamp() + float(match[3] or 0)
     return int(text) / 1e9 if text.isdecimal() else 0
 
 
@@ -249,19 +249,24 @@ def _find_denied(errors: tuple[str, ...], lines: list[str], user: str) -> dict[s
     The latter are empty for a parent that `user` can enter. Paths are matched by their last part, because a container has
     others than its host.
     """
-    named = [path for one in errors if "permission denied" in one.lower() for path in re.findall(r"/[^\s:\",]+", one)]
-    known = {found[4]: found for line in lines if (found := re.match(r"path ([\d.]+) (\S+) ([0-7]+) (.+)", line))}
+    named = [
+        path for error in errors if "permission denied" in error.lower() for path in re.findall(r"/[^\s:\",]+", error)
+    ]
+    known = {match[4]: match for line in lines if (match := re.match(r"path ([\d.]+) (\S+) ([0-7]+) (.+)", line))}
     targets: list[str] = []
     for parts in (path.split("/")[:0:-1] for path in named):  # etcd may have failed to create the file
-        matches = ([one for one in known if posixpath.basename(one) == part] for part in parts)
+        matches = ([path for path in known if posixpath.basename(path) == part] for part in parts)
         found_paths = next(filter(None, matches), [])
-        targets += [one for one in found_paths if one.endswith("/".join(parts[::-1]))] or found_paths[-1:]
+        targets += [path for path in found_paths if path.endswith("/".join(parts[::-1]))] or found_paths[-1:]
 
     def is_closed(owner: str, mode: str) -> bool:
         return not int(mode, 8) & (0o100 if owner.startswith(f"{user}:") else 0o001)
 
     return {
-        path: (float(one[1]), f"owner {one[2]}, mode {one[3]}" if path in targets or is_closed(one[2], one[3]) else "")
-        for path, one in known.items()
+        path: (
+            float(match[1]),
+            f"owner {match[2]}, mode {match[3]}" if path in targets or is_closed(match[2], match[3]) else "",
+        )
+        for path, match in known.items()
         if any(f"{target}/".startswith(f"{path}/") for target in targets)
     }

@@ -124,31 +124,31 @@ def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], ver
 
 def parse(output: str) -> V2:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
-    found: dict[str, list[str]] = {}
+    answers: dict[str, list[str]] = {}
     for line in output.splitlines():
         key, equals, value = line.partition("=")
         if not equals or key not in ("there", "knows", "asked", "served", "keys", "error", "member", "health"):
             raise ValueError(f"expected a line of the v2 API's status, found {line[:200]!r}")
-        found.setdefault(key, []).append(value.strip())
+        answers.setdefault(key, []).append(value.strip())
     return V2(
-        there="there" in found,
-        supports_v2="cluster-health" in found.get("knows", []),
-        supports_backup="backup" in found.get("knows", []),
-        asked="asked" in found,
-        served="served" in found,
-        has_keys="keys" in found,
-        members=tuple(_member(line) for line in found.get("member", []) if line),
-        health=tuple(line for line in found.get("health", []) if line),
-        error=" ".join(found.get("error", [])),
+        there="there" in answers,
+        supports_v2="cluster-health" in answers.get("knows", []),
+        supports_backup="backup" in answers.get("knows", []),
+        asked="asked" in answers,
+        served="served" in answers,
+        has_keys="keys" in answers,
+        members=tuple(_member(line) for line in answers.get("member", []) if line),
+        health=tuple(line for line in answers.get("health", []) if line),
+        error=" ".join(answers.get("error", [])),
     )
 
 
 def _member(line: str) -> V2Member:
-    found = _MEMBER.fullmatch(line)
-    if not found:
+    match = _MEMBER.fullmatch(line)
+    if not match:
         raise ValueError(f"expected a line of the v2 member list, found {line[:200]!r}")
-    urls = tuple(url.rstrip("/") for url in found[3].split(",") if url)
-    return V2Member(int(found[1], 16), found[2] or "", urls)
+    urls = tuple(url.rstrip("/") for url in match[3].split(",") if url)
+    return V2Member(int(match[1], 16), match[2] or "", urls)
 
 
 def _describe(member: tuple[str, frozenset[str]] | None) -> str:

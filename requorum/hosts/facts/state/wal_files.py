@@ -97,10 +97,10 @@ _HEADER = re.compile(rf"({NAME.pattern}) (\d+) (\d+) (\d+) ([0-9:_.+-]+)\n")
 
 def parse_line(line: bytes) -> Header:
     """Decode a header line. Raises ValueError if it is malformed."""
-    found = _HEADER.fullmatch(line.decode(errors="replace"))
-    if not found:
+    match = _HEADER.fullmatch(line.decode(errors="replace"))
+    if not match:
         raise ValueError(f"expected the name, size and range of bytes of a segment, found {line[:80]!r}")
-    header = Header(found[1], int(found[2]), int(found[3]), int(found[4]), found[5])
+    header = Header(match[1], int(match[2]), int(match[3]), int(match[4]), match[5])
     if not header.same <= header.used <= header.size:
         raise ValueError(f"expected at most the {header.size} bytes of {header.name}, found {header.used}")
     return header
