@@ -83,20 +83,20 @@ class Answers:
         output = self.outputs[fact]
         advice = NOT_UNDERSTOOD
         if isinstance(error, DamagedMarkerError):
-            found = str(error)
+            reason = str(error)
             advice = error.advice
         elif output.exit in TIMEOUT_EXITS:
-            found = describe_read(output, "no complete output in time")
+            reason = describe_read(output, "no complete output in time")
             advice = "Check whether the host is overloaded, then rerun this command."
         elif output.exit and has_timed_out(output.stderr):
-            found = describe_read(output, "no response from etcd in time")
+            reason = describe_read(output, "no response from etcd in time")
             advice = "Check the load on the hosts and their disks, then rerun this command."
         elif isinstance(error, FileContentError):
-            found = str(error)
+            reason = str(error)
             advice = RERUN
         else:  # The parser's complaint about the output of a failed command would only name a symptom.
-            found = describe_read(output, "a failed command" if output.exit else str(error))
-        return _UnusableError(self.host, expected=f"valid information about {fact}", found=found, advice=advice)
+            reason = describe_read(output, "a failed command" if output.exit else str(error))
+        return _UnusableError(self.host, expected=f"valid information about {fact}", found=reason, advice=advice)
 
 
 class _UnusableError(UnexpectedOutputError):

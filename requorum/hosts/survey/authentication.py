@@ -40,20 +40,22 @@ class LoginCheck:
 
     def run(self) -> tuple[bool, list[Problem]]:
         """Return whether v3 authentication was found enabled, and why Requorum cannot log in. Raises RemoteError."""
-        found, auth = self.diagnosis, self.auth
+        diagnosis, auth = self.diagnosis, self.auth
         hosts = [
-            facts for name, facts in self.reached.items() if name in (*found.members, *found.to_start, *found.joiners)
+            facts
+            for name, facts in self.reached.items()
+            if name in (*diagnosis.members, *diagnosis.to_start, *diagnosis.joiners)
         ]
         if auth and auth.cert:
             # Also if the diagnosis refuses: a running member looks unhealthy if its host lacks the certificate.
             users = [facts for facts in self.reached.values() if facts.processes or facts in hosts]
             pairs = self._certificates(users)
-            if problems := [one for pair in pairs for one in authentication.check_certificate(*pair)]:
+            if problems := [problem for pair in pairs for problem in authentication.check_certificate(*pair)]:
                 return False, problems
-        survivor = self.reached.get(found.survivor)
-        if survivor is None or not found.may_continue:
+        survivor = self.reached.get(diagnosis.survivor)
+        if survivor is None or not diagnosis.may_continue:
             return False, []
-        if found.restore is not None:
+        if diagnosis.restore is not None:
             return self._check_stored(survivor, hosts, self.restored_users)
         if survivor.api.is_healthy:
             is_enabled, problems = self._check_live(survivor, hosts)
@@ -109,7 +111,11 @@ class LoginCheck:
     def _check_common_names(self, hosts: list[HostFacts], is_root: Callable[[str], bool]) -> list[Problem]:
         """Check each host on which the certificate is the user: their certificates can have different names."""
         pairs = self._certificates([facts for facts in hosts if not authentication.uses_password(facts, self.auth)])
-        return [one for facts, own in pairs for one in authentication.check_common_name(facts, self.auth, own, is_root)]
+        return [
+            problem
+            for facts, own in pairs
+            for problem in authentication.check_common_name(facts, self.auth, own, is_root)
+        ]
 
     def _certificates(self, hosts: list[HostFacts]) -> list[tuple[HostFacts, ClientCertificate]]:
         def read(facts: HostFacts) -> tuple[HostFacts, ClientCertificate]:

@@ -15,7 +15,9 @@ from requorum.run.diagnosis import Diagnosis
 def cluster_status(inventory: Inventory, reached: Collection[HostFacts], diagnosis: Diagnosis) -> ClusterStatus:
     """Return the status from a survey and the control node's backups. No host is contacted."""
     sizes = [(database_bytes(f), quota_bytes(f)) for f in reached if f.api.status or (f.data and f.data.db)]
-    fullest = max(sizes, key=lambda one: (one[0] / one[1] if one[1] else 0, one[0])) if sizes else (None, None)
+    fullest = (
+        max(sizes, key=lambda usage: (usage[0] / usage[1] if usage[1] else 0, usage[0])) if sizes else (None, None)
+    )
     expiries = [(end, facts.machine.clock) for facts in reached for end in _certificate_expiries(facts)]
     return replace(
         status_without_members(inventory, diagnosis),
@@ -31,7 +33,9 @@ def _tolerated_failures(members: Collection[HostFacts]) -> int | None:
     healthy = [facts.api for facts in members if facts.api.is_healthy]
     ids = {api.status.member_id for api in healthy if api.status}
     lists = [api.members for api in healthy if api.members]
-    return min((max(0, len(ids & {voter.id for voter in one.voters}) - one.quorum) for one in lists), default=None)
+    return min(
+        (max(0, len(ids & {voter.id for voter in members.voters}) - members.quorum) for members in lists), default=None
+    )
 
 
 def _certificate_expiries(facts: HostFacts) -> Iterator[int]:

@@ -47,11 +47,11 @@ def unreadable_hosts(run: Run, role: str) -> dict[str, str]:
 
 def missing_quorum(run: Run, when: Collection[Verdict]) -> str:
     """Return why a check that is meant for a healthy cluster cannot run under this verdict; empty if that is not so."""
-    found = run.current_diagnosis
-    if Verdict.HEALTHY not in when or (found.verdict in when and (Verdict.LOST in when or not found.down)):
+    diagnosis = run.current_diagnosis
+    if Verdict.HEALTHY not in when or (diagnosis.verdict in when and (Verdict.LOST in when or not diagnosis.down)):
         return ""
     has_healthy_member = any(facts.api.is_healthy for facts in run.reached.values())
-    return f"the verdict is {found.verdict.value}" if has_healthy_member else "no member is healthy"
+    return f"the verdict is {diagnosis.verdict.value}" if has_healthy_member else "no member is healthy"
 
 
 def describe_left_out(cluster: Cluster, was_read: Callable[[HostFacts], object] = lambda facts: True) -> str:

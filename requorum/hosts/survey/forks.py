@@ -29,19 +29,19 @@ def with_forks(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) 
     """
     intact = [facts for facts in reached.values() if _has_intact_data(facts)]
     serving = [facts for facts in intact if facts.api.is_healthy]
-    found = dict(reached)
+    compared = dict(reached)
     for facts in reached.values():
         data = facts.data
         others = intact if has_unusable_data(facts) else serving
         if data is None or not others or data.empty or data.unwritten or data.unread or facts.machine.data_hidden:
             continue
         try:
-            found[facts.name] = replace(facts, forks=read_forks(remotes, facts, data, others))
+            compared[facts.name] = replace(facts, forks=read_forks(remotes, facts, data, others))
         except LocalDiskFullError:
             raise
         except RemoteError as error:
-            found[facts.name] = replace(facts, data=unreadable(str(error), unread=True))
-    return found
+            compared[facts.name] = replace(facts, data=unreadable(str(error), unread=True))
+    return compared
 
 
 def read_forks(

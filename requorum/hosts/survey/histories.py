@@ -77,7 +77,7 @@ def _with_last_record_compared(
         is_intact = other.data is not None and not other.data.is_damaged
         is_compared = other.api.is_healthy or (is_intact and has_unusable_data(facts))
         if is_compared and 1 < revision <= revision_of(other):
-            own, theirs = ((remotes[one.name], one.conf.snap_dir) for one in (facts, other))
+            own, theirs = ((remotes[host.name], host.conf.snap_dir) for host in (facts, other))
             if have_common_record(own, revision, theirs) is False:
                 unrelated.add(other.name)
     return replace(facts, unrelated_to=frozenset(unrelated))
@@ -86,11 +86,11 @@ def _with_last_record_compared(
 def _with_live_data(
     remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
 ) -> dict[str, HostFacts]:
-    found = {name: replace(facts, live_data=None) for name, facts in reached.items()}
-    healthy = [facts for facts in found.values() if facts.api.is_healthy]
-    hosts = list(found.values())
+    updated = {name: replace(facts, live_data=None) for name, facts in reached.items()}
+    healthy = [facts for facts in updated.values() if facts.api.is_healthy]
+    hosts = list(updated.values())
     if not healthy or not _is_in_doubt(hosts):
-        return found
+        return updated
     has_new_cluster = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in hosts)
     # A member with data has run, so a quorum that has never heard from it is another cluster.
     unheard = {member.id for facts in healthy for member in facts.members if not member.client_urls}
@@ -98,15 +98,15 @@ def _with_live_data(
     is_split = len(group_by_history(find_contenders(hosts))) > 1
     is_needed = is_split or has_new_cluster or any(map(has_unusable_data, hosts))
     if not (is_needed or any(map_concurrently(lambda f: _has_short_wal(remotes[f.name], f), healthy))):
-        return found
+        return updated
 
     def with_live_data(facts: HostFacts) -> HostFacts:
         data = read_busy_member(remotes[facts.name], facts) if facts.advisor.implies_control_plane else read(facts)
         return replace(facts, live_data=data)
 
-    found |= {facts.name: facts for facts in map_concurrently(with_live_data, healthy)}
-    unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
-    return found | {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
+    updated |= {facts.name: facts for facts in map_concurrently(with_live_data, healthy)}
+    unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in updated.values()])
+    return updated | {name: replace(updated[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
 
 
 def read_busy_member(remote: Remote, facts: HostFacts) -> DataDir:

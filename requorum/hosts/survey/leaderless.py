@@ -25,12 +25,12 @@ def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> A
     if process is None or facts.api.is_healthy or (has_status and not is_thorough):
         return None
     command = activity.command(facts.conf, process.pid, has_status=has_status, is_thorough=is_thorough)
-    found = activity.parse(_output(remote, harmless(command)), process)
+    observed = activity.parse(_output(remote, harmless(command)), process)
     if not is_thorough:
-        return found
+        return observed
     log = _output(remote, service_log.ERRORS_COMMAND)
     errors = service_log.parse_errors(log, process)
-    return replace(found, errors=errors, logged_causes=service_log.parse_causes(log, process))
+    return replace(observed, errors=errors, logged_causes=service_log.parse_causes(log, process))
 
 
 def ask_process(remote: Remote, facts: HostFacts) -> RunningEtcd | None:
@@ -85,7 +85,7 @@ def _listed_urls(facts: HostFacts) -> tuple[str, ...]:
 
 def process_of(facts: HostFacts) -> Process | None:
     """Return the member's process; None if there is none, or if several use its data."""
-    own = [one for one in facts.processes if one.has_arguments and one.uses_data_of(facts.conf)]
+    own = [process for process in facts.processes if process.has_arguments and process.uses_data_of(facts.conf)]
     return own[0] if len(own) == 1 else None
 
 

@@ -83,10 +83,10 @@ def read_settled(read: Callable[[], DataDir], *, is_in_use: bool = True) -> Data
     One that etcd may be using is read again after an error, because a file looks damaged in the middle of a write.
     """
     try:
-        found = read()
-        for _ in range(5 if found.busy else 1):
-            found = read() if found.error and is_in_use else found
-        return found
+        data_dir = read()
+        for _ in range(5 if data_dir.busy else 1):
+            data_dir = read() if data_dir.error and is_in_use else data_dir
+        return data_dir
     except LocalDiskFullError:
         raise
     except RemoteError as error:
@@ -166,13 +166,13 @@ def compute_expected_state(
     # The hash comes first. If the WAL then changes, either the read or the host's check of the hash fails.
     sha256 = _hash_records(remote, facts.conf.wal_dir, data.log.end) if data.log else ""
     with _unapplied(remote, facts, data, commit) as read:
-        found = replace(read, entries=_Extended(read.entries, added)) if added else read
-        snap, _, name = found.database.rpartition("/")
+        unapplied = replace(read, entries=_Extended(read.entries, added)) if added else read
+        snap, _, name = unapplied.database.rpartition("/")
         db = read_database(remote, snap, read_db(), name)
-        pending = pending_writes(db, found.entries, commit, facts.machine.etcd_version)
+        pending = pending_writes(db, unapplied.entries, commit, facts.machine.etcd_version)
         if pending is not None and pending.uses_leases:
             pending = replace(pending, leases=read_database(remote, snap, read_leases(), name))
-        return ExpectedState(sha256, pending or _predict(remote, facts, found, commit))
+        return ExpectedState(sha256, pending or _predict(remote, facts, unapplied, commit))
 
 
 def _hash_records(remote: Remote, wal_dir: str, end: LogEnd) -> str:
@@ -189,8 +189,8 @@ def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int, *
 
     Raises as `compute_expected_state` does.
     """
-    with _unapplied(remote, facts, data, commit, may_vote=may_vote) as found:
-        return _predict(remote, facts, found, commit)
+    with _unapplied(remote, facts, data, commit, may_vote=may_vote) as unapplied:
+        return _predict(remote, facts, unapplied, commit)
 
 
 def has_unapplied_kubernetes_write(remote: Remote, facts: HostFacts, data: DataDir) -> bool:
@@ -214,11 +214,11 @@ def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDi
         with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
             return read_digests(FileImage(file), (), facts.machine.etcd_version, revision)
     with (
-        _unapplied(remote, facts, data, data.log.last_index, may_vote=True) as found,
+        _unapplied(remote, facts, data, data.log.last_index, may_vote=True) as unapplied,
         temp_directory() as directory,
-        fetch_database(remote, found.database, directory).open("rb") as file,
+        fetch_database(remote, unapplied.database, directory).open("rb") as file,
     ):
-        return read_digests(FileImage(file), found.entries, facts.machine.etcd_version, revision)
+        return read_digests(FileImage(file), unapplied.entries, facts.machine.etcd_version, revision)
 
 
 @dataclass(frozen=True)
@@ -277,16 +277,16 @@ def _unapplied(
         newest *= 2
 
 
-def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -> Prediction:
+def _predict(remote: Remote, facts: HostFacts, unapplied: _Unapplied, commit: int) -> Prediction:
     with temp_directory() as directory:
-        image = fetch_database(remote, found.database, directory)
+        image = fetch_database(remote, unapplied.database, directory)
         with image.open("rb") as file:
-            return predict(FileImage(file), found.entries, commit, facts.machine.etcd_version)
+            return predict(FileImage(file), unapplied.entries, commit, facts.machine.etcd_version)
 
 
 def _require_snapshot_applied(files: _MemberFiles, log: Log, applied: int, commit: int) -> None:
     """Raise DataError if `commit` would confirm a snapshot beyond the database's last applied entry: etcd would panic."""
-    index, term = max((one for one in log.unconfirmed if one[0] <= commit), default=(0, 0))
+    index, term = max((snapshot for snapshot in log.unconfirmed if snapshot[0] <= commit), default=(0, 0))
     if index <= applied:
         return
     startup = files.predict_startup(replace(log, commit=commit, snapshot_index=index, snapshot_term=term), applied)

@@ -194,16 +194,16 @@ class Surveyor:
         left out.
         """
         before, each = known or {}, self._readers.each
-        found = self._each_host(lambda name: self._facts_and_data(name, before.get(name)))
-        found |= self._after_settling(found)
-        reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
+        survey = self._each_host(lambda name: self._facts_and_data(name, before.get(name)))
+        survey |= self._after_settling(survey)
+        reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
         unhealthy = [name for name, facts in reached.items() if _is_unhealthy_member(facts)]
         quorum = any(facts.api.is_healthy for facts in reached.values())
         located = [name for name, facts in reached.items() if facts.machine.addresses]
         reached |= each(
             located, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())
         )
-        found |= reached
+        survey |= reached
         if not quorum:
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
@@ -220,31 +220,31 @@ class Surveyor:
         nearby = [name for name, facts in reached.items() if facts.machine.nearby_data or facts.machine.volume_data]
         reached |= each(nearby, "data", lambda name: read_nearby_data(self.remotes, reached[name], [*reached.values()]))
         retired = {
-            name: host for name, host in found.items() if type(host) is HostWithoutMember
+            name: host for name, host in survey.items() if type(host) is HostWithoutMember
         }  # not the emptied ones
-        found |= each(
+        survey |= each(
             retired,
             "data",
             lambda name: read_leftover_data(self.remotes, retired[name], [*reached.values()], self.searched),
         )
-        if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
-            is_brief = not before and set() < found.keys() - reached.keys() <= self.probed_earlier
+        if len(reached) < len(survey) or has_unplaced_member(list(reached.values())):
+            is_brief = not before and set() < survey.keys() - reached.keys() <= self.probed_earlier
             seconds = BRIEF_SECONDS if is_brief else _seconds_to_probe(reached, before)
             reached |= self._with_listening_peers(reached, seconds)
             if not probed:  # The members on unreachable hosts may have turned out to be running.
                 reached |= self._with_links(reached)
-        return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
+        return drop_finished_markers({name: reached.get(name, survey[name]) for name in self.remotes})
 
     def _each_host(self, read: Callable[[str], HostFacts | UnreachableHost]) -> dict[str, HostFacts | UnreachableHost]:
         """Read every host. Raises the first UndiscoveredError, with the results of all hosts."""
         attempts = self.attempt_each(self.remotes, read)
-        found = {}
+        survey = {}
         for name, result in attempts.items():
             if isinstance(result, UndiscoveredError):
                 result.attempts = attempts
                 raise result
-            found[name] = result
-        return found
+            survey[name] = result
+        return survey
 
     def attempt_each(self, names: Iterable[str], read: Callable[[str], Attempt]) -> dict[str, Attempt]:
         """Read these hosts. One that shows too little of its etcd is read again once its peers' settings are known."""
@@ -274,10 +274,10 @@ class Surveyor:
 
     def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:
         """Survey one host and go straight on to its data, while the connection to a dead host is still timing out."""
-        found = self.one_or_unreachable(name, known)
-        if not isinstance(found, HostFacts):
-            return found
-        facts = without_foreign_response(found)
+        surveyed = self.one_or_unreachable(name, known)
+        if not isinstance(surveyed, HostFacts):
+            return surveyed
+        facts = without_foreign_response(surveyed)
         self._readers.begin(name, "data")
         if facts.api.denied:
             facts = probe_quorum(self.remotes[name], facts)
@@ -357,17 +357,17 @@ class Surveyor:
         projects = set(filter(None, map(project_of, peers.values())))
         observed = [conf for host, conf in peers.items() if host != name and launcher_of(conf)]
         try:
-            found = discover_unless_emptied(name, remote, hints, projects, observed, is_lost=name in self.lost)
+            deployment = discover_unless_emptied(name, remote, hints, projects, observed, is_lost=name in self.lost)
         except DiscoveryError as error:
             raise _as_remote_error(error) from None
-        bound = preamble.variables(found.conf, found.unit, hints.bin_dir, found.neighbours)
-        batch = self._commands(name, found.source, again=False)
+        bound = preamble.variables(deployment.conf, deployment.unit, hints.bin_dir, deployment.neighbours)
+        batch = self._commands(name, deployment.source, again=False)
 
         def parse(outputs: Mapping[str, Output]) -> HostFacts:
-            facts = _parse_host(name, outputs, self.platforms, found.source)
-            host = replace(facts.machine, neighbour_data=found.neighbour_data)
-            facts = replace(facts, companions=found.companions)
-            return replace(facts, machine=host, bin_dir=hints.bin_dir, neighbours=found.neighbours)
+            facts = _parse_host(name, outputs, self.platforms, deployment.source)
+            host = replace(facts.machine, neighbour_data=deployment.neighbour_data)
+            facts = replace(facts, companions=deployment.companions)
+            return replace(facts, machine=host, bin_dir=hints.bin_dir, neighbours=deployment.neighbours)
 
         remote.variables = bound
         facts = self._read(name, batch, bound, parse)
@@ -381,13 +381,13 @@ class Surveyor:
         """Return a host's facts with the named ones read again; by default, all that can change. Raises RemoteError."""
         source = facts.conf.source
         available = self._commands(facts.name, source, again=True)
-        wanted = _expand(names, facts.clients) if names else [one for one in available if one not in STATIC_FACTS]
+        wanted = _expand(names, facts.clients) if names else [fact for fact in available if fact not in STATIC_FACTS]
         if not wanted:
             return facts
         if "unit" in wanted and facts.unit.forces:  # That fact depends on the settings, which may have lost the flag.
             wanted.append("conf")
         available.update(PARTIAL_FACTS.items())
-        batch = {one: available[one] for one in wanted}
+        batch = {fact: available[fact] for fact in wanted}
         parse = partial(_parse_host, facts.name, platforms=self.platforms, source=source, known=facts)
         try:
             return self._read(facts.name, batch, facts.variables, parse)
@@ -416,12 +416,12 @@ class Surveyor:
                 return facts
             return replace(facts, machine=replace(facts.machine, asked_at=asked_at, answer_seconds=answer_seconds))
 
-        found = read()
+        facts = read()
         if "conf" in batch:
-            remote.variables = found.variables
-            if len(batch) > 1 and found.variables != bound:
-                found = read()
-        return self._with_remapped_data(found) if "machine" in batch else found
+            remote.variables = facts.variables
+            if len(batch) > 1 and facts.variables != bound:
+                facts = read()
+        return self._with_remapped_data(facts) if "machine" in batch else facts
 
     def _commands(self, host: str, source: ConfigSource, *, again: bool) -> dict[str, str]:
         own = commands(self.backup_directory, again=again)
@@ -449,14 +449,14 @@ class Surveyor:
             return error.facts
 
     def _after_settling(
-        self, found: Mapping[str, HostFacts | UnreachableHost]
+        self, survey: Mapping[str, HostFacts | UnreachableHost]
     ) -> dict[str, HostFacts | UnreachableHost]:
         """Wait for node services that are between two states, and return new facts; none if there was no need to wait.
 
         After a boot, the kubelet often exits once because the container runtime is not ready, and systemd restarts it.
         Every host is read again, because the diagnosis compares their clocks and their data.
         """
-        runtimes = {name: facts.unit.runtime for name, facts in found.items() if isinstance(facts, HostFacts)}
+        runtimes = {name: facts.unit.runtime for name, facts in survey.items() if isinstance(facts, HostFacts)}
         settling = [name for name, runtime in runtimes.items() if runtime.node in pod.SETTLING]
         if not settling:
             return {}
@@ -580,21 +580,21 @@ class ClientHostSurveyor:
         batch = {**client_host.COMMANDS, **_client_commands(self.platforms, name, again=False)}
         outputs = self.remotes[name].batch(batch, together=_quick_facts(self.platforms))
         if late := [fact for fact, output in outputs.items() if is_incomplete(output)]:
-            found, advice = f"no complete output in time ({', '.join(late)})", "Check whether the host is overloaded."
-            raise RemoteError(name, expected="complete output from the survey commands", found=found, advice=advice)
+            reason, advice = f"no complete output in time ({', '.join(late)})", "Check whether the host is overloaded."
+            raise RemoteError(name, expected="complete output from the survey commands", found=reason, advice=advice)
         answers = Answers(name, outputs, None)
         clients = _parse_clients(answers, self.platforms, {})
         identity = answers.attempt("machine", client_host.parse, None)
         lock = answers.attempt("lock", hostlock.parse, hostlock.FREE)
         if identity is None or answers.unknown:
-            found = "; ".join(f"{fact}: {reason}" for fact, reason in answers.unknown.items())
-            raise UnsurveyedError(name, expected="valid answers to the survey", found=found, advice=NOT_UNDERSTOOD)
+            reason = "; ".join(f"{fact}: {reason}" for fact, reason in answers.unknown.items())
+            raise UnsurveyedError(name, expected="valid answers to the survey", found=reason, advice=NOT_UNDERSTOOD)
         return ClientHostFacts(name=name, machine=identity, lock=lock, clients=clients)
 
     def again(self, facts: ClientHostFacts, *names: str) -> ClientHostFacts:
         """Return a host's facts with the named clients read again. Raises RemoteError."""
         available = _client_commands(self.platforms, facts.name, again=True)
-        batch = {one: available[one] for one in _expand(names, facts.clients)}
+        batch = {fact: available[fact] for fact in _expand(names, facts.clients)}
         if not batch:
             return facts
         outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
@@ -614,12 +614,12 @@ def _is_unhealthy_member(facts: HostFacts) -> bool:
 
 def _has_not_ended(known: HostFacts, facts: HostFacts) -> bool:
     """Return whether an earlier survey found no ending of etcd, and the same process has been running since."""
-    before, now = ({(one.pid, one.started) for one in each.processes} for each in (known, facts))
+    before, now = ({(process.pid, process.started) for process in each.processes} for each in (known, facts))
     return _is_unhealthy_member(known) and known.ending is None and bool(now) and now == before
 
 
 def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:
-    return [one for name in names for one in (clients if name == "clients" else [name])]
+    return [fact for name in names for fact in (clients if name == "clients" else [name])]
 
 
 def _client_commands(platforms: Sequence[Platform[Any]], host: str, *, again: bool) -> dict[str, str]:
@@ -781,8 +781,8 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
         kind = ReprovisionedError
     elif traces and not traces.processes:
         kind = IdleHostError
-    found = f"{problem.summary.removesuffix('.')} ({problem.code})"
-    converted = kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
+    reason = f"{problem.summary.removesuffix('.')} ({problem.code})"
+    converted = kind(problem.host, expected="an etcd member and its settings", found=reason, advice=problem.remedy)
     converted.host_remedy = error.host_remedy
     converted.question = error.question
     converted.processes = traces.processes if traces else ()
@@ -790,7 +790,7 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
         converted.other_advice = error.commands_advice.remark
     if isinstance(converted, IdleHostError):
         converted.has_no_definition = error.has_no_definition
-        unidentified = HostWithoutMember(problem.host, found, error.host_remedy, stop_command=error.stop_command)
+        unidentified = HostWithoutMember(problem.host, reason, error.host_remedy, stop_command=error.stop_command)
         if traces and not error.is_blank:
             unidentified = replace(unidentified, folders=traces.data, neighbours=tuple(error.other_clusters))
         facts = error.facts if isinstance(error, EmptiedError) else unidentified
@@ -840,5 +840,5 @@ def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFact
 
 def unexpected_answer(remote: Remote, expected: str, error: str) -> UnexpectedOutputError:
     """Return the error for a request that etcd did not answer as expected. Only the last line of `error` is shown."""
-    found, advice = error.strip().rpartition("\n")[2], "Check etcd's service log, then rerun."
-    return UnexpectedOutputError(remote.name, expected=expected, found=found, advice=advice)
+    last_line, advice = error.strip().rpartition("\n")[2], "Check etcd's service log, then rerun."
+    return UnexpectedOutputError(remote.name, expected=expected, found=last_line, advice=advice)

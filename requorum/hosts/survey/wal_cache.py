@@ -189,7 +189,7 @@ def segments(
             names = _update(copy, remote, wal_dir, newest, size, 0)
         files = [copy.files[name] for name in names]
         scan = copy.scans.setdefault(names, WalScan())
-        yield [(one.header.name, opened.enter_context(_mapped(one))) for one in files], scan
+        yield [(segment.header.name, opened.enter_context(_mapped(segment))) for segment in files], scan
         if files and scan.offset:  # etcd appends here, over zeros or a torn record
             files[-1].stable = min(scan.offset, files[-1].header.used)
 
@@ -237,7 +237,7 @@ def _copy_of(key: tuple[str, str]) -> WalCopy:
 
 def export() -> bytes:
     """Return what a child process passes to `inherit` to start with this process's copies."""
-    found = {}
+    states = {}
     with _lock:
         copies = dict(_copies)
     for key, copy in copies.items():
@@ -248,10 +248,10 @@ def export() -> bytes:
                     path = f"/proc/{os.getpid()}/fd/{segment.file.fileno()}"
                     header = segment.header._replace(same=0, used=segment.stable, stamp=NO_STAMP)
                     files.append((path, header, segment.hash_stable_bytes(), segment.abridgement))
-                found[key] = pickle.dumps((files, copy.scans))
+                states[key] = pickle.dumps((files, copy.scans))
             finally:
                 copy.lock.release()
-    return pickle.dumps(found)
+    return pickle.dumps(states)
 
 
 def inherit(state: bytes) -> None:

@@ -151,8 +151,8 @@ def has_same_hash(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped_t
     revision = bumped_to or file.db.revision
     try:
         require_revision(remote, revision)
-        found = _compare_hashkv(remote, facts, file, bumped_to)
-        return _compare_checksums(remote, facts, file, revision) if found is None else found
+        is_same = _compare_hashkv(remote, facts, file, bumped_to)
+        return _compare_checksums(remote, facts, file, revision) if is_same is None else is_same
     except (RemoteError, ValueError):
         return False
 

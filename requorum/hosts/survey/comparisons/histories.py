@@ -117,7 +117,7 @@ class HistoryComparison:
         revision = revision or facts.api.status.revision
         try:
             keys = served_keys(remote, page_bounds(remote, facts), revision)
-            return KeyDigests(revision, {one.key: digest(one.value) for one in keys})
+            return KeyDigests(revision, {record.key: digest(record.value) for record in keys})
         except UnexpectedOutputError as error:
             if COMPACTED in error.found:
                 return None

@@ -108,19 +108,19 @@ class KeyComparison:
         """
         left_out = None
         try:
-            found = list(islice(self.differences(revision), KEYS_SHOWN + 1))
+            differing = list(islice(self.differences(revision), KEYS_SHOWN + 1))
         except UnexpectedOutputError as error:
             if FUTURE in error.found:
                 return [f"every key: the member has not reached revision {revision}"], None
             if COMPACTED not in error.found:
                 raise
-            found, left_out = [], 0
+            differing, left_out = [], 0
             for key, saved, served in self.differences(0):
                 if served is None or served.mod_revision > revision:
                     left_out += saved is not None
-                elif len(found) <= KEYS_SHOWN:
-                    found.append((key, saved, served))
-        return [*map(self._describe, found[:KEYS_SHOWN]), *["and more"] * (len(found) > KEYS_SHOWN)], left_out
+                elif len(differing) <= KEYS_SHOWN:
+                    differing.append((key, saved, served))
+        return [*map(self._describe, differing[:KEYS_SHOWN]), *["and more"] * (len(differing) > KEYS_SHOWN)], left_out
 
     def differences(self, revision: int) -> Iterator[Difference]:
         """Yield each key that differs at a revision (0 for the current one)."""
@@ -131,20 +131,20 @@ class KeyComparison:
             for at in range(0, len(pages), _PAGES_PER_COMMAND):
                 batch = pages[at : at + _PAGES_PER_COMMAND]
                 bounds = [(page.start, page.end, page.length) for page in batch]
-                found = _run(self.remote, script, bounds, self.saved.page_bytes).split()
-                if len(found) != len(batch):
-                    raise _unexpected(self.remote, f"{len(found)} hashes for {len(batch)} pages")
-                for page, digest in zip(batch, found, strict=True):
+                digests = _run(self.remote, script, bounds, self.saved.page_bytes).split()
+                if len(digests) != len(batch):
+                    raise _unexpected(self.remote, f"{len(digests)} hashes for {len(batch)} pages")
+                for page, digest in zip(batch, digests, strict=True):
                     if digest != page.digest:
                         yield from self._differences_in(page, revision)
                     task.advance(1)
 
     def _differences_in(self, page: _Page, revision: int) -> Iterator[Difference]:
-        saved = {one.key: one for one in self.saved.store.between(page.start, page.end)}
+        saved = {record.key: record for record in self.saved.store.between(page.start, page.end)}
         # etcdctl accepts an empty first key only with --from-key, so a limit ends the first page.
         end, limit = (page.end, 0) if page.start else (b"", len(saved) + 1)
         listed = _list_keys(self.remote, (page.start, end), revision, limit, self.saved.page_bytes)
-        served = {one.key: one for one in listed if not page.end or one.key < page.end}
+        served = {record.key: record for record in listed if not page.end or record.key < page.end}
         for key in sorted(saved.keys() | served.keys()):
             if saved.get(key) != served.get(key) and not self._was_written(key, saved.get(key), served.get(key)):
                 yield key, saved.get(key), served.get(key)
@@ -171,7 +171,7 @@ def served_keys(remote: Remote, bounds: Iterable[bytes], revision: int) -> Itera
     """Yield every key of a member at a revision, in the pages that begin at `bounds`. Raises UnexpectedOutputError."""
     size, limit = key_pages.LARGEST_PAGE, 1
     while True:  # Only a limit can end the page of the keys that begin with NUL.
-        first = [one for one in _list_keys(remote, (b"", b""), revision, limit, size) if one.key < b"\x01"]
+        first = [record for record in _list_keys(remote, (b"", b""), revision, limit, size) if record.key < b"\x01"]
         if len(first) < limit:
             break
         limit *= 8
@@ -188,14 +188,14 @@ def _list_keys(
     try:
         return [
             KeyValue(
-                base64.b64decode(one["key"]),
-                one["create_revision"],
-                one["mod_revision"],
-                one["version"],
-                base64.b64decode(one.get("value", "")),
-                one.get("lease", 0),
+                base64.b64decode(record["key"]),
+                record["create_revision"],
+                record["mod_revision"],
+                record["version"],
+                base64.b64decode(record.get("value", "")),
+                record.get("lease", 0),
             )
-            for one in json.loads(output).get("kvs", ())
+            for record in json.loads(output).get("kvs", ())
         ]
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise _unexpected(remote, f"{len(output)} characters of other output ({type(error).__name__})") from None
@@ -210,8 +210,8 @@ def _run(remote: Remote, script: str, pages: list[tuple[bytes, bytes, int]], pag
     return result.stdout
 
 
-def _unexpected(remote: Remote, found: str) -> UnexpectedOutputError:
-    return unexpected_answer(remote, "the member's keys", found)
+def _unexpected(remote: Remote, error: str) -> UnexpectedOutputError:
+    return unexpected_answer(remote, "the member's keys", error)
 
 
 def _as_etcdctl_prints(keys: Iterable[KeyValue]) -> bytes:
@@ -219,13 +219,13 @@ def _as_etcdctl_prints(keys: Iterable[KeyValue]) -> bytes:
     items = [
         b'{"key":"%s","create_revision":%d,"mod_revision":%d,"version":%d%s%s}'
         % (
-            base64.b64encode(one.key),
-            one.create_revision,
-            one.mod_revision,
-            one.version,
-            b',"value":"%s"' % base64.b64encode(one.value) if one.value else b"",
-            b',"lease":%d' % one.lease if one.lease else b"",
+            base64.b64encode(record.key),
+            record.create_revision,
+            record.mod_revision,
+            record.version,
+            b',"value":"%s"' % base64.b64encode(record.value) if record.value else b"",
+            b',"lease":%d' % record.lease if record.lease else b"",
         )
-        for one in keys
+        for record in keys
     ]
     return b'},"kvs":[%s],"count":%d}\n' % (b",".join(items), len(items)) if items else b"}}\n"

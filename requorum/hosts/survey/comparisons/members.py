@@ -45,7 +45,7 @@ def compare_members(remotes: Mapping[str, Remote], reached: Mapping[str, HostFac
     for name, facts in reached.items():
         if facts.api.is_healthy and len(facts.members) > 1:
             clusters.setdefault((facts.cluster_id, frozenset(m.id for m in facts.members)), {})[name] = facts
-    return {name: facts for one in clusters.values() for name, facts in _compare_cluster(remotes, one).items()}
+    return {name: facts for cluster in clusters.values() for name, facts in _compare_cluster(remotes, cluster).items()}
 
 
 def _compare_cluster(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
@@ -91,35 +91,39 @@ class _Members:
         remotes, facts = self.remotes, self.facts
         if all(facts[name].supports_hash for name in names):
             with suppress(UnexpectedOutputError):
-                found = read_each(
+                hashes = read_each(
                     names, lambda name: hash_store(remotes[name], facts[name], revision, or_current=False)
                 )
-                if len({one.compact_revision for one in found.values()}) == 1:
-                    return found
+                if len({digest.compact_revision for digest in hashes.values()}) == 1:
+                    return hashes
         bounds = page_bounds(remotes[names[0]], facts[names[0]])
         return read_each(names, lambda name: hash_keys(remotes[name], facts[name], revision, bounds))
 
     def with_differences(self, groups: Sequence[Agreement], revisions: Mapping[str, int]) -> list[Agreement]:
         """Add the differing keys, and what they show about skipped writes. Clients can hide a small lag in revisions."""
-        found, largest = {group.hosts[0]: group for group in groups}, groups[0].hosts[0]
+        group_of, largest = {group.hosts[0]: group for group in groups}, groups[0].hosts[0]
         behind = {(name, group.hosts[0]) for group in groups for name in group.ahead_of}
-        for first, second in combinations(found, 2):
+        for first, second in combinations(group_of, 2):
             ahead = [(first, second), (second, first)]  # Either may have more, until the keys show otherwise.
             try:
                 keys, is_complete = self._differing_pages((first, second), revisions)
             except _FAILURES:
-                found[second] = replace(found[second], differences=("The keys could not be listed.",))
+                group_of[second] = replace(group_of[second], differences=("The keys could not be listed.",))
             else:
                 if first == largest:
-                    found[second] = replace(found[second], differences=_describe(keys[second], keys[first], first))
+                    group_of[second] = replace(
+                        group_of[second], differences=_describe(keys[second], keys[first], first)
+                    )
                 ahead = [
-                    (one, other)
-                    for one, other in ahead
-                    if _may_have_more(keys[one], keys[other], is_behind=(one, other) in behind, is_complete=is_complete)
+                    (host, other)
+                    for host, other in ahead
+                    if _may_have_more(
+                        keys[host], keys[other], is_behind=(host, other) in behind, is_complete=is_complete
+                    )
                 ]
-            for one, other in ahead:
-                found[one] = replace(found[one], ahead_of=found[one].ahead_of | set(found[other].hosts))
-        return list(found.values())
+            for host, other in ahead:
+                group_of[host] = replace(group_of[host], ahead_of=group_of[host].ahead_of | set(group_of[other].hosts))
+        return list(group_of.values())
 
     def _differing_pages(
         self, two: Sequence[str], revisions: Mapping[str, int]
@@ -133,7 +137,7 @@ class _Members:
             )
 
         sums = [text.splitlines() for text in pages("SHELL=/bin/sh split -l 1 --filter=cksum").values()]
-        numbers = [number for number, (one, other) in enumerate(zip(*sums, strict=True), 1) if one != other]
+        numbers = [number for number, (own, other) in enumerate(zip(*sums, strict=True), 1) if own != other]
         keys: dict[str, dict[bytes, _Record]] = {name: {} for name in two}
         for number in numbers[:_PAGES_FETCHED]:
             for name, text in pages(f"sed -n {number}p").items():
@@ -152,10 +156,10 @@ class _Members:
 def _parse_page(text: str) -> dict[bytes, _Record]:
     listed, _ = json.JSONDecoder().raw_decode(text.partition('"kvs":')[2] or "[]")
     return {
-        base64.b64decode(one["key"]): _Record(
-            one["mod_revision"], one["version"], one.get("value", ""), one.get("lease", 0)
+        base64.b64decode(record["key"]): _Record(
+            record["mod_revision"], record["version"], record.get("value", ""), record.get("lease", 0)
         )
-        for one in listed
+        for record in listed
     }
 
 
@@ -175,7 +179,7 @@ def _may_have_more(
 
 def _describe(own: Mapping[bytes, _Record], other: Mapping[bytes, _Record], other_host: str) -> tuple[str, ...]:
     """Describe the keys that differ, oldest first: one skipped write shifts the revisions of all later ones."""
-    found = []
+    differences = []
     for key in own.keys() | other.keys():
         mine, theirs = own.get(key), other.get(key)
         if mine == theirs:
@@ -185,6 +189,8 @@ def _describe(own: Mapping[bytes, _Record], other: Mapping[bytes, _Record], othe
         else:
             what = "value" if mine.value != theirs.value else "revision or lease"
             how = f"another {what} than on {other_host}"
-        found.append((min(one.revision for one in (mine, theirs) if one), f"{repr(key[:200])[2:-1]}: {how}"))
-    shown = [text for _, text in sorted(found)[:KEYS_SHOWN]] + ["and more"] * (len(found) > KEYS_SHOWN)
+        differences.append(
+            (min(record.revision for record in (mine, theirs) if record), f"{repr(key[:200])[2:-1]}: {how}")
+        )
+    shown = [text for _, text in sorted(differences)[:KEYS_SHOWN]] + ["and more"] * (len(differences) > KEYS_SHOWN)
     return tuple(shown) or (f"The current keys equal those on {other_host}, but their history differs.",)
