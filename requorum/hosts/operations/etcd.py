@@ -168,8 +168,8 @@ def list_members(facts: HostFacts, through: HostFacts, hosts: Iterable[HostFacts
 
     The members on `hosts` get their configured names, which the list has only after their next start.
     """
-    names = {frozenset(one.conf.peer_urls): one.conf.name for one in hosts}
-    members = [replace(one, name=names.get(frozenset(one.peer_urls), one.name)) for one in through.members]
+    names = {frozenset(host.conf.peer_urls): host.conf.name for host in hosts}
+    members = [replace(member, name=names.get(frozenset(member.peer_urls), member.name)) for member in through.members]
     return set_initial_cluster(facts, members, None)
 
 
@@ -246,12 +246,14 @@ def start_joiner(facts: HostFacts, through: HostFacts, *, is_learner: bool = Fal
     """
     runtime = runtime_of(facts)
     starts = runtime.start(facts, seconds_to_load(through))
-    starts = [replace(one, receives_in=facts.conf.snap_dir) if isinstance(one, Start) else one for one in starts]
+    starts = [
+        replace(change, receives_in=facts.conf.snap_dir) if isinstance(change, Start) else change for change in starts
+    ]
     if is_learner and _joiner_capabilities(facts, through).restarts_on_received_snapshot:
         if_stalled = StallRestart(facts.conf.snap_dir, tuple(runtime.stop(replace(facts, activity=None))))
         starts = [
-            replace(one, if_stalled=if_stalled) if isinstance(one, Start) and one.restarts_quickly else one
-            for one in starts
+            replace(change, if_stalled=if_stalled) if isinstance(change, Start) and change.restarts_quickly else change
+            for change in starts
         ]
     return [*runtime.start_at_boot(facts), *starts]
 
@@ -349,8 +351,8 @@ def put_back(facts: HostFacts, source: Process | str, run: str) -> list[Change]:
 
 def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Change]:
     """Give etcd's user the directories that it cannot use, provided that only etcd uses them."""
-    denied = [one for one in denied_directories(facts, creates_wal=creates_wal) if one.is_dedicated]
-    modes = {one.path: GiveDirectory.mode if one.kind == "own" else "u=rwx" for one in denied}
+    denied = [denial for denial in denied_directories(facts, creates_wal=creates_wal) if denial.is_dedicated]
+    modes = {denial.path: GiveDirectory.mode if denial.kind == "own" else "u=rwx" for denial in denied}
     return [GiveDirectory(facts.name, path, new_owner_of(facts), mode) for path, mode in sorted(modes.items())]
 
 
