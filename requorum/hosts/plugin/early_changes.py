@@ -60,13 +60,13 @@ def _apply_on_hosts(
     steps = tuple(PlannedStep(f"{name}[{host}]", number, title, host, "1 survey", "") for host in changes)
     run.journal.add(Planned(steps))
     errors = {}
-    for one in steps:
-        run.journal.add(StepBegan(one.step, one.host))
-        with run.running(one.step, one.host):
-            error = run.executor(one.step).attempt(changes[one.host])
-        run.journal.add(StepEnded(one.step, one.host, "failed" if error else "passed", error))
+    for planned in steps:
+        run.journal.add(StepBegan(planned.step, planned.host))
+        with run.running(planned.step, planned.host):
+            error = run.executor(planned.step).attempt(changes[planned.host])
+        run.journal.add(StepEnded(planned.step, planned.host, "failed" if error else "passed", error))
         if error:
-            errors[one.host] = error
+            errors[planned.host] = error
     return errors
 
 
@@ -133,15 +133,19 @@ def _describe_put_back(run: Run) -> str:
 
 def find_unfenced(run: Run) -> dict[str, Problem]:
     """Return, by host, the problems that this run resolves with a fence. No approved plan covers that."""
-    reached, inventory, found = list(run.reached.values()), run.inventory, run.current_diagnosis
+    reached, inventory, diagnosis = list(run.reached.values()), run.inventory, run.current_diagnosis
     if not inventory.decisions.fence or run.approved_plan:
         return {}
     if runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory):
         return {}
     # A refusal also lists problems that assume decisions which the operator has not made yet.
-    present = (found.rollback or diagnose(inventory, run.survey, means=means_of(run))).problems
-    shown = (one for one in (found.rollback or found).problems if one in present)
-    return {one.host: one for one in shown if one.code in UNFENCED and is_fenceable(run.reached[one.host])}
+    present = (diagnosis.rollback or diagnose(inventory, run.survey, means=means_of(run))).problems
+    shown = (problem for problem in (diagnosis.rollback or diagnosis).problems if problem in present)
+    return {
+        problem.host: problem
+        for problem in shown
+        if problem.code in UNFENCED and is_fenceable(run.reached[problem.host])
+    }
 
 
 def fence_hosts(run: Run, config: pytest.Config, write: Write) -> None:
@@ -155,7 +159,7 @@ def fence_hosts(run: Run, config: pytest.Config, write: Write) -> None:
 
 
 def _describe_fence(run: Run) -> str:
-    hosts = (labelled("Fence:", f"{name}. {one.summary}") for name, one in find_unfenced(run).items())
+    hosts = (labelled("Fence:", f"{name}. {problem.summary}") for name, problem in find_unfenced(run).items())
     closing = (
         "etcd will be stopped there, and will stay stopped until a recovery brings the member back. "
         f"Its data is not changed. {invocation.name('abort')} does not undo this."

@@ -49,7 +49,7 @@ def run_early_steps(config: pytest.Config, run: Run) -> bool:
     with suppress(Exception, pytest.skip.Exception):  # Such a step has no result, so pytest runs it and reports why.
         for function, hosts in _leading_steps(config, run):
             pending = {host: start_daemon(_run_step, run, function, host) for host in hosts}
-            results.update({f"{function.__name__}[{host}]": one.result() for host, one in pending.items()})
+            results.update({f"{function.__name__}[{host}]": future.result() for host, future in pending.items()})
             for host, result in pending.items():
                 _, failure = result.result()
                 if failure and not find_subject(run, getattr(function, ATTRIBUTE), host, failure):
@@ -64,9 +64,11 @@ def import_runbook(config: pytest.Config) -> list[ModuleType]:
 
 
 def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[..., None], list[str]]]:
-    functions = [one for file in import_runbook(config) for name, one in vars(file).items() if name.startswith("test_")]
+    functions = [
+        function for file in import_runbook(config) for name, function in vars(file).items() if name.startswith("test_")
+    ]
     first_site = min((step.number for step in run.local_state.get(SiteSteps) or ()), default=float("inf"))
-    for function in sorted(functions, key=lambda one: getattr(one, ATTRIBUTE).number):
+    for function in sorted(functions, key=lambda function: getattr(function, ATTRIBUTE).number):
         step: Step = getattr(function, ATTRIBUTE)
         if hosts := [str(host) for host in targets(run, step)]:
             if not (step.read_only and step.blocks) or step.number > first_site:

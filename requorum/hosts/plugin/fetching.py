@@ -31,7 +31,7 @@ def finish_fetching(background: BackgroundFetch, write: Write) -> None:
         for number, handler in previous.items():
             signal.signal(number, handler)
     if left := background.unfetched():
-        places = (f"{one.host}:{one.place}" for one in left)
+        places = (f"{backup.host}:{backup.place}" for backup in left)
         write(
             labelled(
                 "warning", "These backups are only on their hosts. A rerun fetches them, or a newer snapshot:", *places

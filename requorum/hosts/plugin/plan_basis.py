@@ -40,7 +40,7 @@ def basis_of(run: Run, site_files: dict[str, str]) -> Basis:
 def _roles_of(name: str, run: Run) -> list[str]:
     diagnosis = run.current_diagnosis
     hosts: dict[str, Iterable[str]] = {
-        **{role: names for one in Procedures(run).active for role, names in one.plan_roles().items()},
+        **{role: names for procedure in Procedures(run).active for role, names in procedure.plan_roles().items()},
         MEMBER: diagnosis.members,
         STALE: diagnosis.stale_members,
         FENCED: diagnosis.others,

@@ -41,13 +41,13 @@ def _needs_no_outage(step: Step) -> bool:
 
 def _outages(run: Run, step: Step) -> list[tuple[HostDiagnosis, tuple[str, ...]]]:
     """Return the outages in which a step runs, each with its hosts. Lost quorum asks the most, so it is preferred."""
-    found = []
+    outages = []
     for outage in assumed_outages(run.inventory, run.current_diagnosis, run.reached):
         verdicts = {Verdict.LOST} if outage.verdict is Verdict.LOST else set(Verdict) - {Verdict.LOST, Verdict.RESTORE}
         with run.assuming(outage):
             if step.when & verdicts and (names := run.hosts(step.on)):
-                found.append((outage, names))
-    return [(outage, names) for outage, names in found if outage.verdict is found[0][0].verdict]
+                outages.append((outage, names))
+    return [(outage, names) for outage, names in outages if outage.verdict is outages[0][0].verdict]
 
 
 class ReadinessRunner:

@@ -29,11 +29,11 @@ def reword_writable(run: Run, text: str) -> str:
 
 def _replaces_cluster(run: Run) -> bool:
     """Return whether the run stops the cluster that was serving, so that its quorum before the run does not count."""
-    found = run.diagnosis
-    if found is None:
+    diagnosis = run.diagnosis
+    if diagnosis is None:
         return False
-    is_given_up = found.verdict is Verdict.LOST and bool(found.other_cluster or found.rejoined)
-    return is_given_up or (found.verdict is Verdict.RESTORE and found.survivor in found.others)
+    is_given_up = diagnosis.verdict is Verdict.LOST and bool(diagnosis.other_cluster or diagnosis.rejoined)
+    return is_given_up or (diagnosis.verdict is Verdict.RESTORE and diagnosis.survivor in diagnosis.others)
 
 
 def with_logged_errors(failure: Failure, run: Run) -> Failure:
@@ -46,7 +46,7 @@ def with_logged_errors(failure: Failure, run: Run) -> Failure:
                 return replace(failure, details=(*failure.details, describe_ending(ended)))
             log = run.remotes[facts.name].run(service_log.ERRORS_COMMAND, seconds=15).stdout
             running = next(iter(run.surveyor.again(facts, "process").processes), None)
-            errors = [one for one in service_log.parse_errors(log, running) if one not in failure.found]
+            errors = [error for error in service_log.parse_errors(log, running) if error not in failure.found]
     quoted = "\n  ".join(
         ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
     )
