@@ -28,11 +28,11 @@ def share_host_locks(run: Run) -> None:
 
 def holders(run: Run, breaking: str = "") -> dict[str, list[str]]:
     """Return the hosts that other runs have locked, by description of the run. The run `breaking` is left out."""
-    found: dict[str, list[str]] = {}
+    hosts_by_holder: dict[str, list[str]] = {}
     for name, facts in run.all_reached.items():
         if facts.lock.alive and facts.lock.run != breaking and facts.lock.token != run.token:
-            found.setdefault(facts.lock.description, []).append(name)
-    return found
+            hosts_by_holder.setdefault(facts.lock.description, []).append(name)
+    return hosts_by_holder
 
 
 def locked_by(run: Run, name: str) -> bool:

@@ -123,8 +123,10 @@ class Run(BaseRun):
 
     def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs: the fields. It opens its own connections, journal and lock."""
-        shared = {one.name: getattr(self, one.name) for one in fields(self)}
-        return shared | {"diallers": {name: found for name, one in self.diallers.items() if (found := one.handover)}}
+        shared = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
+        return shared | {
+            "diallers": {name: handover for name, dialler in self.diallers.items() if (handover := dialler.handover)}
+        }
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         self.__dict__.update(state)
@@ -141,16 +143,16 @@ class Run(BaseRun):
         self.inventory = with_decisions(self.inventory, decisions)
         self.surveyor = replace(self.surveyor, lost=frozenset(h.name for h in self.inventory.etcd.hosts if h.lost))
 
-    def adopt(self, found: HostDiagnosis | None) -> None:
+    def adopt(self, diagnosis: HostDiagnosis | None) -> None:
         """Store a diagnosis. That of a restore comes with its own survey, and may begin another recovery."""
-        self.diagnosis = found
-        self.survey = (found and found.plan(RestorePlan).survey) or self.survey
+        self.diagnosis = diagnosis
+        self.survey = (diagnosis and diagnosis.plan(RestorePlan).survey) or self.survey
         self.adopt_recovery()
 
-    def with_diagnosis(self, found: HostDiagnosis | None) -> Run:
+    def with_diagnosis(self, diagnosis: HostDiagnosis | None) -> Run:
         """Return a view of this run that has adopted a diagnosis."""
         view = self._view()
-        view.adopt(found)
+        view.adopt(diagnosis)
         return view
 
     def with_request(self, request: Request) -> Run:
@@ -175,8 +177,8 @@ class Run(BaseRun):
 
     def resource(self, kind: type[T], make: Callable[[Run], T]) -> T:
         """Return this process's only object of a kind, such as a cache. `make` gets the run itself, never a view."""
-        found = self.resources.get(kind)
-        return self.resources.put(make(self._origin)) if found is None else found
+        existing = self.resources.get(kind)
+        return self.resources.put(make(self._origin)) if existing is None else existing
 
     def make_model(self) -> None:
         """Make the executors simulate their changes, starting from the survey."""
@@ -214,8 +216,8 @@ class Run(BaseRun):
     @property
     def checks_readiness(self) -> bool:
         """This is `--preconditions` on a healthy cluster, so the steps are evaluated for assumed outages."""
-        found = self.diagnosis
-        is_healthy = found is not None and found.verdict is Verdict.HEALTHY and found.may_continue
+        diagnosis = self.diagnosis
+        is_healthy = diagnosis is not None and diagnosis.verdict is Verdict.HEALTHY and diagnosis.may_continue
         return self.mode == "preconditions" and is_healthy
 
     @contextmanager
@@ -279,7 +281,7 @@ class Run(BaseRun):
         try:
             self._read_hosts()
         except UnexpectedOutputError:  # A slow host may have what was missing, such as the Compose project.
-            if not self._await_dials([name for name, one in self.diallers.items() if one.silence]):
+            if not self._await_dials([name for name, dialler in self.diallers.items() if dialler.silence]):
                 raise
             self._read_hosts()
 
@@ -296,7 +298,9 @@ class Run(BaseRun):
         if self._await_dials(names):
             self._read_hosts()
             return
-        failed = {name: as_unreachable(name, found.error) for name in names if (found := self.diallers[name].silence)}
+        failed = {
+            name: as_unreachable(name, silence.error) for name in names if (silence := self.diallers[name].silence)
+        }
         self.survey = {name: failed.get(name, facts) for name, facts in self.survey.items()}
         self.client_hosts = {name: failed.get(name, facts) for name, facts in self.client_hosts.items()}
         if self.changes and failed.keys() & self.survey.keys():
@@ -305,7 +309,9 @@ class Run(BaseRun):
     def _await_dials(self, names: Sequence[str]) -> bool:
         """Wait for the first dial to each of these hosts, and return whether any has responded."""
         silences = {name: self.diallers[name].silence for name in names}
-        self._awaited = {n: PendingRead("facts", time.monotonic() - one.seconds) for n, one in silences.items() if one}
+        self._awaited = {
+            n: PendingRead("facts", time.monotonic() - silence.seconds) for n, silence in silences.items() if silence
+        }
         for name in names:
             self.diallers[name].hand_over_to_survey()
         self._awaited = {}
@@ -329,15 +335,15 @@ class Run(BaseRun):
 
     def client_notes(self) -> list[str]:
         """Return what the operator should know about the platforms once the verdict is given."""
-        return [note for one in self.platforms for note in one.notes(self)]
+        return [note for platform in self.platforms for note in platform.notes(self)]
 
     def planned_client_changes(self) -> list[tuple[str, str]]:
         """Return what this run will change for the platforms, as pairs of label and text."""
-        return [change for one in self.platforms for change in one.planned_changes(self)]
+        return [change for platform in self.platforms for change in platform.planned_changes(self)]
 
     def client_manual_tasks(self) -> list[str]:
         """Return what the operator has to do after the recovery, for the platforms and for postponed repairs."""
-        tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
+        tasks, bump = [task for platform in self.platforms for task in platform.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
             tasks.insert(0, bump.task)
         tasks[:0] = map(Lasting, self.current_diagnosis.plan(PatroniPlan).tasks)
@@ -351,7 +357,7 @@ class Run(BaseRun):
 
     def client_rollback_obstacles(self) -> list[Problem]:
         """Return what prevents the platforms' files on the control node from being restored."""
-        return [problem for one in self.platforms for problem in one.rollback_obstacles(self)]
+        return [problem for platform in self.platforms for problem in platform.rollback_obstacles(self)]
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
@@ -366,16 +372,18 @@ class Run(BaseRun):
 
     def orders(self) -> list[CertificateOrder]:
         """Return the certificates that must be issued for joining hosts, for a survivor that has moved, and in a repair."""
-        found = self.current_diagnosis
-        if found.has_plan(Renewal):
-            return list(found.plan(Renewal).orders)
-        return certificate_orders(self.inventory, self.reached, found.survivor, self.certified_hosts, self.client_names)
+        diagnosis = self.current_diagnosis
+        if diagnosis.has_plan(Renewal):
+            return list(diagnosis.plan(Renewal).orders)
+        return certificate_orders(
+            self.inventory, self.reached, diagnosis.survivor, self.certified_hosts, self.client_names
+        )
 
     @property
     def certified_hosts(self) -> tuple[str, ...]:
         """The hosts that get the certificates that they lack, in the order in which those are described."""
-        found = self.current_diagnosis
-        return found.survivor, *found.joiners, *(found.members if found.restore else ())
+        diagnosis = self.current_diagnosis
+        return diagnosis.survivor, *diagnosis.joiners, *(diagnosis.members if diagnosis.restore else ())
 
     @property
     def client_names(self) -> Mapping[str, Collection[str]]:
@@ -385,9 +393,9 @@ class Run(BaseRun):
     @property
     def added(self) -> set[str]:
         """The joining hosts that are already in the member list. They join first."""
-        found, reached = self.current_diagnosis, self.reached
-        joiners = [facts for name, facts in reached.items() if name in found.joiners]
-        return {f.name for f in joiners if is_added(f, reached[found.survivor], found.removals)}
+        diagnosis, reached = self.current_diagnosis, self.reached
+        joiners = [facts for name, facts in reached.items() if name in diagnosis.joiners]
+        return {f.name for f in joiners if is_added(f, reached[diagnosis.survivor], diagnosis.removals)}
 
     def executor(self, step: str) -> Executor:
         local = LocalRunner(CONTROL_NODE, self._record_command)
@@ -397,9 +405,9 @@ class Run(BaseRun):
 
     def close(self) -> None:
         """Close every connection and each resource that can be closed, and release the lock."""
-        for one in (*self.diallers.values(), *self.remotes.values(), *self.resources.by_type.values(), self.lock):
-            if one is not None and hasattr(one, "close"):
-                one.close()
+        for resource in (*self.diallers.values(), *self.remotes.values(), *self.resources.by_type.values(), self.lock):
+            if resource is not None and hasattr(resource, "close"):
+                resource.close()
 
 
 def new_run(

@@ -39,10 +39,10 @@ def record_waits(run: Run) -> None:
 def recall_waits(run: Run) -> None:
     """Shorten the wait for each host that a recent run has waited for in vain, at the same address."""
     with suppress(Exception):  # Whatever is wrong with the earlier runs, or if their disk hangs, the wait stays long.
-        for found in start_daemon(_read_findings, run.folder).result(READ_SECONDS):
-            if found.host in run.diallers and run.diallers[found.host].address == found.address != "":
-                run.diallers[found.host].rely_on(found.found_by)
-                run.surveyor.probed_earlier.add(found.host)
+        for finding in start_daemon(_read_findings, run.folder).result(READ_SECONDS):
+            if finding.host in run.diallers and run.diallers[finding.host].address == finding.address != "":
+                run.diallers[finding.host].rely_on(finding.found_by)
+                run.surveyor.probed_earlier.add(finding.host)
 
 
 def _read_findings(own: Path) -> list[HostAwaited]:
@@ -57,5 +57,7 @@ def _read_findings(own: Path) -> list[HostAwaited]:
     expected = (latest, own.parent.name, socket.gethostname())
     if not (isinstance(first, RunRecord) and (first.run, first.cluster, first.machine) == expected):
         return []
-    waits = [one for one in records if isinstance(one, HostAwaited) and not one.step and isinstance(last, Ended)]
-    return [one for one in waits if oldest <= one.found_by <= latest]
+    waits = [
+        record for record in records if isinstance(record, HostAwaited) and not record.step and isinstance(last, Ended)
+    ]
+    return [wait for wait in waits if oldest <= wait.found_by <= latest]

@@ -66,7 +66,7 @@ class EarlySnapshot:
         [save] = save_snapshot(survivor, cluster.backup.on_host, "after")
         planned = next(entry.record for entry in run.journal.entries() if isinstance(entry.record, Planned))
         # A platform's own method needs its API server, which may not be ready yet.
-        if type(save) is SaveSnapshot and is_order_free([one.step for one in planned.steps], run.step):
+        if type(save) is SaveSnapshot and is_order_free([step.step for step in planned.steps], run.step):
             change = SaveSnapshotAlongside(save.host, save.to, size=save.size, saves_status=save.saves_status)
             self._thread = threading.Thread(target=copy_context().run, args=(self._save, change), daemon=True)
             self._thread.start()

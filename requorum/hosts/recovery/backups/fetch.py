@@ -76,14 +76,14 @@ class _Ledger:
 
     @property
     def wanted(self) -> list[FetchPending]:
-        return [one for one in self.pending.values() if not one.is_redundant]
+        return [fetch for fetch in self.pending.values() if not fetch.is_redundant]
 
     def list_unfetched(self, survivor: str = "") -> list[FetchPending]:
         """Return the wanted backups that are missing. Without a final snapshot, that includes those of `survivor`."""
         wanted = self.wanted
-        if not any(one.copy.endswith(f"-{FINAL_SNAPSHOT}.tar.gz") for one in wanted):
-            wanted += [one for one in self.pending.values() if one.is_redundant and one.host == survivor]
-        return [one for one in wanted if one.copy not in self.fetched]
+        if not any(fetch.copy.endswith(f"-{FINAL_SNAPSHOT}.tar.gz") for fetch in wanted):
+            wanted += [fetch for fetch in self.pending.values() if fetch.is_redundant and fetch.host == survivor]
+        return [fetch for fetch in wanted if fetch.copy not in self.fetched]
 
 
 @contextmanager
@@ -97,14 +97,14 @@ def _locked(archive: Path) -> Iterator[None]:
 
 def _earlier_archives(run: Run) -> dict[tuple[str, str], Path]:
     """Return the archives that earlier runs of this recovery have fetched to this control node, by host and place."""
-    found: dict[tuple[str, str], Path] = {}
+    archives: dict[tuple[str, str], Path] = {}
     for journal in sorted(run.folder.parent.glob("*/journal.jsonl")) if run.recovery != run.name else ():
         if run.recovery <= journal.parent.name != run.name and (journal.parent / "backup").is_dir():
             with suppress(JournalError, OSError):
                 for record in _Ledger(journal).refresh().fetched.values():
                     if (archive := journal.parent / record.copy).is_file():
-                        found[record.host, record.place] = archive
-    return found
+                        archives[record.host, record.place] = archive
+    return archives
 
 
 @dataclass(frozen=True)
@@ -194,14 +194,14 @@ def finish_fetches(executor: Executor, run: Run) -> None:
     fetcher = _Fetcher(run, run.journal)
     for host in run.hosts(Role.AFFECTED) if run.recovery != run.name else ():
         for position, copy in _list_copies(run, host):
-            own = [one for one in fetcher.ledger.refresh().pending.values() if one.host == host]
-            if all(one.place != str(copy.place) for one in own):
-                is_taken = any(one.copy.endswith(f"/{host}-{copy.label}.tar.gz") for one in own)
+            own = [fetch for fetch in fetcher.ledger.refresh().pending.values() if fetch.host == host]
+            if all(fetch.place != str(copy.place) for fetch in own):
+                is_taken = any(fetch.copy.endswith(f"/{host}-{copy.label}.tar.gz") for fetch in own)
                 _request(run, run.step, host, copy._replace(label=position * is_taken + copy.label))
     is_done = run.inventory.backup.fetch == "before"
     ledger = fetcher.ledger.refresh()
-    executor.apply([fetcher.change(one) for one in ledger.wanted if not is_done or one.step == run.step])
-    left = [f"{one.host}:{one.place}" for one in ledger.pending.values() if one.is_redundant]
+    executor.apply([fetcher.change(fetch) for fetch in ledger.wanted if not is_done or fetch.step == run.step])
+    left = [f"{fetch.host}:{fetch.place}" for fetch in ledger.pending.values() if fetch.is_redundant]
     if left and run.changes:
         text = lines("These copies stay on their hosts, because the final snapshot has their committed writes:", *left)
         run.journal.add(Noted(run.step, "", text))
@@ -231,9 +231,14 @@ def check_fetched(run: Run) -> list[Problem]:
     """Return a problem for each requested archive that is not verified, or is no longer in the run's directory."""
     ledger = _Ledger(run.journal.path).refresh()
     return [
-        Problem("backup-not-fetched", one.host, f"{one.place} is not in {run.folder / one.copy}.", "Rerun to fetch it.")
-        for one in ledger.wanted
-        if one.copy not in ledger.fetched or not (run.folder / one.copy).is_file()
+        Problem(
+            "backup-not-fetched",
+            fetch.host,
+            f"{fetch.place} is not in {run.folder / fetch.copy}.",
+            "Rerun to fetch it.",
+        )
+        for fetch in ledger.wanted
+        if fetch.copy not in ledger.fetched or not (run.folder / fetch.copy).is_file()
     ]
 
 
@@ -272,10 +277,10 @@ def check_fetch_space(run: Run) -> list[Problem]:
     for host in (*run.hosts(Role.AFFECTED if is_lost else Role.NEW_MEMBERS), *diagnosis.to_start):
         if host != diagnosis.survivor and is_redundant(run, host, "data"):
             continue
-        copies = [one for one in data_copies(reached[host], paths) if (host, str(one.place)) not in earlier]
+        copies = [copy for copy in data_copies(reached[host], paths) if (host, str(copy.place)) not in earlier]
         data = reached[host].data
         newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out
-        needed += sum(one.size for one in copies) + newest_segment
+        needed += sum(copy.size for copy in copies) + newest_segment
     own = _local_backup_bytes(run)
     purpose = "the fetched backups and this host's own backup" if own else "the fetched backups"
     advice = (

@@ -124,9 +124,9 @@ class Learner:
         except (ValueError, AttributeError):
             if LEARNER_REFUSAL not in result.stderr:
                 self._revision = 0  # it may have been compacted, so the next check writes again and uses a new revision
-            found = result.stderr.strip() or result.stdout[:200]
+            output = result.stderr.strip() or result.stdout[:200]
             raise UnexpectedOutputError(
-                etcd.name, expected="a count of keys", found=found, advice=etcd.log_advice
+                etcd.name, expected="a count of keys", found=output, advice=etcd.log_advice
             ) from None
 
 
@@ -278,10 +278,10 @@ def _has_quorum(voter: EtcdMember) -> bool:
         return False
 
 
-def _refusal(survivor: EtcdMember, found: str) -> UnexpectedOutputError:
+def _refusal(survivor: EtcdMember, reason: str) -> UnexpectedOutputError:
     return UnexpectedOutputError(
         survivor.name,
         expected="a survivor that may be forced a second time (two voters, the other one unhealthy, once per recovery)",
-        found=found,
+        found=reason,
         advice="Start the members that are down, or declare their hosts lost. Then rerun.",
     )

@@ -97,7 +97,7 @@ def begin_probe(cluster: Cluster) -> None:
     That check uses the oldest probe that is still running, or begins its own. So call this before each slow piece of work.
     """
     run = cluster.run
-    if run.changes and any(silence.relied_on for one in run.diallers.values() if (silence := one.silence)):
+    if run.changes and any(silence.relied_on for dialler in run.diallers.values() if (silence := dialler.silence)):
         _begin_long_probe(run, cluster.reached)
 
 
@@ -136,7 +136,7 @@ def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequ
 
     A long probe finds a host on a slow link. A brief one at its end finds a host that has only just come back.
     """
-    diallers = {host.name: one for host in unreachable if (one := run.diallers.get(host.name))}
+    diallers = {host.name: dialler for host in unreachable if (dialler := run.diallers.get(host.name))}
 
     def wait_out(leaving: float) -> None:
         for dialler in diallers.values():
@@ -155,7 +155,7 @@ def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequ
     wait_out(BRIEF_SECONDS)
     brief = _probe(run, reached, BRIEF_SECONDS, diallers)
     wait_out(0)
-    so_far = (sign for at, one in probes.items() if at <= began or one.done() for sign in one.result())
+    so_far = (sign for at, probe in probes.items() if at <= began or probe.done() for sign in probe.result())
     signs = list(dict.fromkeys((*so_far, *brief)))
     returned = (name for name, dialler in diallers.items() if dialler.has_returned)
     return signs or [f"{name} has responded to SSH." for name in returned if not _has_no_member(name, run.surveyor)]
@@ -293,13 +293,13 @@ def _survey_again(run: Run) -> Survey:
 
 
 def _lock(run: Run, facts: HostFacts) -> None:
-    found, advice = f"a lock held by {facts.lock.description}", "Wait until that run has ended, then rerun."
+    holder, advice = f"a lock held by {facts.lock.description}", "Wait until that run has ended, then rerun."
     if not facts.lock.alive:
         try:
             return locks.lock_hosts(run, {facts.name: facts})
         except LockedError as error:
-            found, advice = str(error), error.advice
-    raise RemoteError(facts.name, expected="a host that is not locked", found=found, advice=advice)
+            holder, advice = str(error), error.advice
+    raise RemoteError(facts.name, expected="a host that is not locked", found=holder, advice=advice)
 
 
 # Probes
