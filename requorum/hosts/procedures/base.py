@@ -19,10 +19,10 @@ from requorum.run.description import Description
 class Procedure(Description[Run]):
     """A procedure on hosts, with its part in the diagnosis. Its steps are in runbook/."""
 
-    def knowing(self, found: HostDiagnosis) -> Procedure:
+    def knowing(self, diagnosis: HostDiagnosis) -> Procedure:
         """Return this procedure for a view of the run that has this diagnosis."""
         other = copy(self)
-        other.run = self.run.with_diagnosis(found)
+        other.run = self.run.with_diagnosis(diagnosis)
         return other
 
     # Asked of every procedure. One that is not concerned adds nothing.
@@ -38,9 +38,9 @@ class Procedure(Description[Run]):
         """Return this procedure's own verdict, if it has one. `ordinary` computes that of a recovery."""
         return None
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles."""
-        return found
+        return diagnosis
 
     def watch(self) -> HostDiagnosis | None:
         """Observe the hosts after the decision, and return a refusal if the surveyed state does not last."""
@@ -54,9 +54,9 @@ class Procedure(Description[Run]):
         """Do the costly work on copies that a recovery needs before its confirmation. Return whether to diagnose again."""
         return False
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Return the final diagnosis with this procedure's decisions, from which the marker is made."""
-        return found
+        return diagnosis
 
     @abstractmethod
     def applies(self) -> bool:

@@ -41,28 +41,30 @@ def give_verdict(run: Run) -> HostDiagnosis:
     ordinary = cache(
         lambda: without_login.diagnose_start(run) or diagnose(run.inventory, run.survey, means=means_of(run))
     )
-    found = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
+    diagnosis = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
     for procedure in procedures:
-        found = procedure.knowing(found).diagnose(found)
-    restored_revision = found.snapshot.revision if found.snapshot else 0
-    loss = with_missing_evidence(found.possible_loss, run.survey, found.unknown_members, restored_revision)
-    found = replace(found, possible_loss=with_outvoted_hosts(loss, run.inventory, run.survey, found.members))
-    return add_client_hosts(run.inventory, run.with_diagnosis(found).survey, run.client_hosts, found)
+        diagnosis = procedure.knowing(diagnosis).diagnose(diagnosis)
+    restored_revision = diagnosis.snapshot.revision if diagnosis.snapshot else 0
+    loss = with_missing_evidence(diagnosis.possible_loss, run.survey, diagnosis.unknown_members, restored_revision)
+    diagnosis = replace(
+        diagnosis, possible_loss=with_outvoted_hosts(loss, run.inventory, run.survey, diagnosis.members)
+    )
+    return add_client_hosts(run.inventory, run.with_diagnosis(diagnosis).survey, run.client_hosts, diagnosis)
 
 
 def decide(run: Run, verdict: HostDiagnosis, notes: Sequence[str] = ()) -> HostDiagnosis:
     """Return the diagnosis that the run acts on. `verdict` is from `give_verdict`, and `notes` end the evidence."""
     run = run.with_diagnosis(verdict)
-    found, denials = _complete(run, verdict)
-    found = leave_out_unfit(run, found, lambda other: _complete(other, give_verdict(other))[0])
-    if run.request.renew_certificates and not found.down:
-        found = found.refused(check_known_for_renewal(run.reached.values()))
-    found = _refuse_missing_steps(run, found)
-    found = found.refused(check_reports(run), first=True)
-    found = _add_outlook(run, found, denials)
+    diagnosis, denials = _complete(run, verdict)
+    diagnosis = leave_out_unfit(run, diagnosis, lambda other: _complete(other, give_verdict(other))[0])
+    if run.request.renew_certificates and not diagnosis.down:
+        diagnosis = diagnosis.refused(check_known_for_renewal(run.reached.values()))
+    diagnosis = _refuse_missing_steps(run, diagnosis)
+    diagnosis = diagnosis.refused(check_reports(run), first=True)
+    diagnosis = _add_outlook(run, diagnosis, denials)
     if run.mode == "checks":
-        found = found.with_plan(Repairable(repairable_faults(run.with_diagnosis(found))))
-    return replace(found, proof=(*found.proof, *describe_unknown_facts(run.reached.values()), *notes))
+        diagnosis = diagnosis.with_plan(Repairable(repairable_faults(run.with_diagnosis(diagnosis))))
+    return replace(diagnosis, proof=(*diagnosis.proof, *describe_unknown_facts(run.reached.values()), *notes))
 
 
 def _complete(run: Run, verdict: HostDiagnosis) -> tuple[HostDiagnosis, list[Problem]]:
@@ -72,50 +74,50 @@ def _complete(run: Run, verdict: HostDiagnosis) -> tuple[HostDiagnosis, list[Pro
     verdict = replace(verdict, lacks_login=without_login.can_do_without(run, verdict, denials))
     if verdict.lacks_login:
         denials = []
-    found = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
+    diagnosis = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
     for platform in run.platforms:
-        found = platform.amend_diagnosis(run.with_diagnosis(found), found)
-    return conclude(run, found), denials
+        diagnosis = platform.amend_diagnosis(run.with_diagnosis(diagnosis), diagnosis)
+    return conclude(run, diagnosis), denials
 
 
-def conclude(run: Run, found: HostDiagnosis) -> HostDiagnosis:
+def conclude(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
     """Return a verdict with each procedure's plan and obstacles."""
     for procedure in Procedures(run).all:
-        found = procedure.knowing(found).conclude(found)
+        diagnosis = procedure.knowing(diagnosis).conclude(diagnosis)
     for follow_up in FOLLOW_UPS:
-        found = follow_up(run.with_diagnosis(found))
-    found = found.refused(check_lost_stay_stopped(run.inventory, run.survey, found))
-    return _without_needless_force(run, found)
+        diagnosis = follow_up(run.with_diagnosis(diagnosis))
+    diagnosis = diagnosis.refused(check_lost_stay_stopped(run.inventory, run.survey, diagnosis))
+    return _without_needless_force(run, diagnosis)
 
 
-def _without_needless_force(run: Run, found: HostDiagnosis) -> HostDiagnosis:
+def _without_needless_force(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
     """Withdraw the advice to name a survivor if that flag would also force an intact majority.
 
     The evidence is then about other hosts. It does not explain why the majority fails, so that has to be resolved first.
     """
-    asked = add_decisions(UNDECIDED, found.problems)
+    asked = add_decisions(UNDECIDED, diagnosis.problems)
     if not asked.survivor or run.inventory.consent.allows(LossKind.INTACT_MAJORITY):
-        return found
+        return diagnosis
     following = run.with_request(replace(run.request, decisions=run.inventory.decisions | asked))
     causes = give_verdict(following).plan(ChosenForce).causes
     if not causes:
-        return found
+        return diagnosis
     remedy = lines(
-        f"Do not start etcd on {', '.join(found.other_cluster)}." if found.other_cluster else "",
+        f"Do not start etcd on {', '.join(diagnosis.other_cluster)}." if diagnosis.other_cluster else "",
         f"Resolve {causes[0].code} first. The next run then shows how to choose the data to keep.",
     )
     problems = list(causes)
-    for problem in found.problems:
+    for problem in diagnosis.problems:
         if problem.decisions.survivor:
             problem = replace(problem, remedy=remedy, decisions=UNDECIDED, evidence=None)
         problems.append(problem)
-    return replace(found, problems=(), advice=()).refused(problems)
+    return replace(diagnosis, problems=(), advice=()).refused(problems)
 
 
 def find_problems(run: Run) -> Sequence[Problem]:
     """Return why a run would refuse to act on its survey."""
-    found = conclude(run, give_verdict(run))
-    return (found.rollback or found).problems
+    diagnosis = conclude(run, give_verdict(run))
+    return (diagnosis.rollback or diagnosis).problems
 
 
 def check_reports(run: Run) -> list[Problem]:
@@ -125,29 +127,31 @@ def check_reports(run: Run) -> list[Problem]:
 
 
 def _check_login(run: Run) -> tuple[bool, list[Problem]]:
-    found = run.current_diagnosis
-    users = read_users(found.snapshot) if found.snapshot else None
+    diagnosis = run.current_diagnosis
+    users = read_users(diagnosis.snapshot) if diagnosis.snapshot else None
     etcd = run.inventory.etcd
-    return LoginCheck(etcd.auth, run.remotes, run.reached, found, users, etcd.keep_tail).run()
+    return LoginCheck(etcd.auth, run.remotes, run.reached, diagnosis, users, etcd.keep_tail).run()
 
 
-def _refuse_missing_steps(run: Run, found: HostDiagnosis) -> HostDiagnosis:
+def _refuse_missing_steps(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
     """Let an unknown repair or runtime replace all other problems, because their remedies do not allow for it."""
     problems = tuple(unknown_repairs(run))
     if run.mode != "checks":
         problems += tuple(check_runbook_knows_runtime(run.reached.values()))
     if not problems:
-        return found
-    if found.rollback:
-        found = found.with_plan(replace(found.rollback, problems=problems))
-    return replace(found, problems=(), advice=()).refused(problems)
+        return diagnosis
+    if diagnosis.rollback:
+        diagnosis = diagnosis.with_plan(replace(diagnosis.rollback, problems=problems))
+    return replace(diagnosis, problems=(), advice=()).refused(problems)
 
 
-def _add_outlook(run: Run, found: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:
-    outlook = look_ahead(run, (found.rollback or found).problems, lambda other: (*denials, *find_problems(other)))
+def _add_outlook(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:
+    outlook = look_ahead(
+        run, (diagnosis.rollback or diagnosis).problems, lambda other: (*denials, *find_problems(other))
+    )
     if not (advice := outlook.advice(run.mode)):
-        return found
-    if plan := found.rollback:
-        return found if outlook.remaining else found.with_plan(replace(plan, continuation=advice))
-    found = found.refused(outlook.later)
-    return replace(found, advice=(*found.advice, advice))
+        return diagnosis
+    if plan := diagnosis.rollback:
+        return diagnosis if outlook.remaining else diagnosis.with_plan(replace(plan, continuation=advice))
+    diagnosis = diagnosis.refused(outlook.later)
+    return replace(diagnosis, advice=(*diagnosis.advice, advice))

@@ -30,17 +30,20 @@ class HistoryRepair(Repair):
     title = "Discard the other histories"
     steps_file = "test_manual_attempts.py"
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Record what is discarded, and forget any data that the operator has since chosen to keep."""
         if not self.may_begin:
-            return super().diagnose(found)
+            return super().diagnose(diagnosis)
         begun = self._pending()
-        kept = {(one.host, identity(self.run.reached[one.host])) for one in found.having(Standing.OWN)}
+        kept = {
+            (assessment.host, identity(self.run.reached[assessment.host]))
+            for assessment in diagnosis.having(Standing.OWN)
+        }
         details = dict(set(begun.details if begun else ()) - kept)
-        details |= {one.host: one.member for one in found.having(Standing.APART)}
+        details |= {assessment.host: assessment.member for assessment in diagnosis.having(Standing.APART)}
         # The evidence has the table of histories, and a refusal must not call the undecided repair pending.
-        planned = self._with_work(found, self._work(details.keys(), details))
-        return replace(planned, proof=found.proof) if found.other_cluster and not begun else planned
+        planned = self._with_work(diagnosis, self._work(details.keys(), details))
+        return replace(planned, proof=diagnosis.proof) if diagnosis.other_cluster and not begun else planned
 
     def find_restarted(self) -> list[str]:
         return list(self.originals(self.run)) if self.can_restart_originals else []
@@ -54,12 +57,12 @@ class HistoryRepair(Repair):
     @classmethod
     def originals(cls, roles: Roles | Run) -> list[str]:
         """Return the members that a copy of their data has renamed, or can rename until it is fenced."""
-        found, hosts = diagnosis_of(roles), roles.reached.values()
+        diagnosis, hosts = diagnosis_of(roles), roles.reached.values()
         ids = [own_id(facts) for facts in hosts if own_id(facts)]
         return [
             facts.name
             for facts in hosts
-            if facts.name in found.members and (ids.count(own_id(facts)) > 1 or cls.is_renamed(facts, hosts))
+            if facts.name in diagnosis.members and (ids.count(own_id(facts)) > 1 or cls.is_renamed(facts, hosts))
         ]
 
     @staticmethod
@@ -78,7 +81,7 @@ class HistoryRepair(Repair):
 
     def findings(self) -> Iterable[Problem]:
         apart = self.run.current_diagnosis.having(Standing.APART)
-        return [Problem("split-history", one.host, one.reason) for one in apart]
+        return [Problem("split-history", assessment.host, assessment.reason) for assessment in apart]
 
     def results(self) -> Iterator[Item]:
         """Yield the repair, and the restart that clients need unless a revision bump makes them list again."""
@@ -88,18 +91,18 @@ class HistoryRepair(Repair):
 
     def check_no_new_writes(self) -> list[Problem]:
         """Compare the fenced hosts again, if they have changed since the survey. Raises RemoteError."""
-        run, found = self.run, self.run.current_diagnosis
+        run, diagnosis = self.run, self.run.current_diagnosis
         if run.inventory.consent.allows(LossKind.OTHER_HISTORY):
             return []
-        surveyed = [run.reached[name] for name in found.other_cluster]
+        surveyed = [run.reached[name] for name in diagnosis.other_cluster]
         stopped = [self._as_stopped(facts) for facts in surveyed]
         if all(a.data and b.data and a.data.last == b.data.last for a, b in zip(surveyed, stopped, strict=True)):
             return []
-        survivor = run.reached[found.survivor]
-        if found.is_survivor_exposed:  # It was stopped before the others.
+        survivor = run.reached[diagnosis.survivor]
+        if diagnosis.is_survivor_exposed:  # It was stopped before the others.
             survivor = self._as_stopped(survivor)
         now = compare_histories(History((survivor,)), group_by_history(stopped), self.compare)
-        problem = ask_for_choice(now, flags_for(LossKind.OTHER_HISTORY, found.survivor))
+        problem = ask_for_choice(now, flags_for(LossKind.OTHER_HISTORY, diagnosis.survivor))
         return [replace(problem, summary=lines(problem.summary, *now.describe()))] if now.losing else []
 
     def _as_stopped(self, facts: HostFacts) -> HostFacts:

@@ -291,8 +291,8 @@ def record_survey(run: Run) -> None:
     if run.changes:
         for outline in outlines:
             run.journal.add(outline)
-        found = run.current_diagnosis
-        if not continued and (store := describe_store(run.reached, "" if found.restore else found.survivor)):
+        diagnosis = run.current_diagnosis
+        if not continued and (store := describe_store(run.reached, "" if diagnosis.restore else diagnosis.survivor)):
             run.journal.add(store)
     for procedure in (describe_defragmentation(run) or Procedures(run)).all:
         for record in procedure.records():
@@ -311,26 +311,26 @@ def _continued(run: Run) -> dict[str, str]:
 
 
 def record_verdict(run: Run) -> None:
-    found = run.current_diagnosis
+    diagnosis = run.current_diagnosis
     serving = [facts for facts in run.reached.values() if facts.api.is_healthy]
     run.journal.add(
         VerdictGiven(
-            verdict=found.reported_verdict.value,
-            is_force_chosen=found.is_force_chosen,
-            proof=found.proof,
-            advice=found.advice,
-            survivor="" if found.restore else found.survivor,
-            loss=found.loss,
-            assessed_loss=found.possible_loss.assess(run.inventory.host_names),
+            verdict=diagnosis.reported_verdict.value,
+            is_force_chosen=diagnosis.is_force_chosen,
+            proof=diagnosis.proof,
+            advice=diagnosis.advice,
+            survivor="" if diagnosis.restore else diagnosis.survivor,
+            loss=diagnosis.loss,
+            assessed_loss=diagnosis.possible_loss.assess(run.inventory.host_names),
             hosts=run.inventory.host_names,
             recovery=run.recovery,
-            codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
+            codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
             decisions=run.inventory.decisions.flags,
             inventory_decisions=run.inventory.written.decisions.flags,
-            never_written=found.never_written,
+            never_written=diagnosis.never_written,
             has_alarm=any(has_alarm(facts, kind) for facts in serving for kind in (NOSPACE, CORRUPT)),
             leader_lost_at=leader_lost_at(run.reached.values()),
-            past_no_return=any(one.is_irreversible for one in Procedures(run).repairs)
-            or is_past_no_return(run.reached.get(found.survivor), list(run.reached.values())),
+            past_no_return=any(repair.is_irreversible for repair in Procedures(run).repairs)
+            or is_past_no_return(run.reached.get(diagnosis.survivor), list(run.reached.values())),
         )
     )

@@ -33,23 +33,23 @@ _HOST_FAULTS = frozenset({
 """The problems of `check_host` that a host without data can keep while the others recover."""
 
 
-def leave_out_unfit(run: Run, found: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]) -> HostDiagnosis:
+def leave_out_unfit(run: Run, diagnosis: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]) -> HostDiagnosis:
     """Return a diagnosis without the joiners that have obstacles, or a refusal if nothing is gained without them."""
-    if not (found.joiners or found.others) or found.rollback or found.verdict is Verdict.UNDELETE:
-        return found
-    if found.restore:
-        return _leave_out_of_restore(run, found, decide_again)
-    view = run.with_diagnosis(found)
-    surveyed = uncorrected(view, [problem for name in found.joiners for problem in find_obstacles(view, name)])
-    known = [problem for problem in found.problems if problem.host in found.joiners and not problem.decisions]
+    if not (diagnosis.joiners or diagnosis.others) or diagnosis.rollback or diagnosis.verdict is Verdict.UNDELETE:
+        return diagnosis
+    if diagnosis.restore:
+        return _leave_out_of_restore(run, diagnosis, decide_again)
+    view = run.with_diagnosis(diagnosis)
+    surveyed = uncorrected(view, [problem for name in diagnosis.joiners for problem in find_obstacles(view, name)])
+    known = [problem for problem in diagnosis.problems if problem.host in diagnosis.joiners and not problem.decisions]
     obstacles = tuple(dict.fromkeys((*known, *surveyed)))
     faults = uncorrected(view, _find_host_faults(view))
     if not (unfit := {problem.host for problem in (*obstacles, *faults)}):
-        return found
+        return diagnosis
     without = decide_again(run.without_joiners(unfit))
     if without.acts and unfit <= set(without.others) and _is_worthwhile(view, without, unfit):
         return replace(without, left_out=tuple(dict.fromkeys((*obstacles, *faults))))
-    return found.refused(obstacles) if found.may_continue else found  # The steps report the faults.
+    return diagnosis.refused(obstacles) if diagnosis.may_continue else diagnosis  # The steps report the faults.
 
 
 def _leave_out_of_restore(
@@ -117,5 +117,7 @@ def _is_worthwhile(run: Run, without: HostDiagnosis, unfit: set[str]) -> bool:
         return False
     repaired = {name for work in without.repairs for name in work.hosts} - unfit
     has_work = bool(without.to_start or without.joiners or without.unfenced or repaired or run.own_markers)
-    is_serving = any(run.reached[one.host].api.is_healthy for one in without.replaced if one.host in unfit)
+    is_serving = any(
+        run.reached[replacement.host].api.is_healthy for replacement in without.replaced if replacement.host in unfit
+    )
     return without.down or (has_work and not is_serving)

@@ -54,20 +54,20 @@ class ManualForceRepair(Repair):
         A pod or a container keeps the flag until then, and any other restart would force it again. So it restarts as
         soon as the quorum can spare it, or without delay if waiting would not help.
         """
-        found, moments = diagnosis_of(roles), dict[str, Moment]()
+        diagnosis, moments = diagnosis_of(roles), dict[str, Moment]()
         for name in roles.hosts(cls.role()):
-            if name not in found.members or not (facts := roles.reached[name]).api.is_healthy:
+            if name not in diagnosis.members or not (facts := roles.reached[name]).api.is_healthy:
                 continue
             if manual_force.is_in_manifest(facts):  # An exposed survivor is stopped, and starts with the others.
-                possible = [Moment.AT_ONCE] if found.is_survivor_exposed else [Moment.AT_ONCE, Moment.AFTER_STARTS]
+                possible = [Moment.AT_ONCE] if diagnosis.is_survivor_exposed else [Moment.AT_ONCE, Moment.AFTER_STARTS]
             elif facts.forced:
-                is_early = name == found.survivor and not roles.hosts(Role.RESTARTED_LAST)
+                is_early = name == diagnosis.survivor and not roles.hosts(Role.RESTARTED_LAST)
                 possible = [Moment.AFTER_REMOVALS if is_early else Moment.AFTER_JOINS]
             else:
                 continue
             if can_wait_for_joins(roles) and not FreeSpace.select(roles):  # A full member may restart for its quota.
                 possible.append(Moment.AFTER_JOINS)
-            moments[name] = next((one for one in possible if can_spare_a_member(roles, one)), possible[0])
+            moments[name] = next((moment for moment in possible if can_spare_a_member(roles, moment)), possible[0])
         return moments
 
     @classmethod
@@ -97,7 +97,7 @@ class ManualForceRepair(Repair):
                 )
                 yield Problem("forced-by-hand", name, summary)
 
-    def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterable[Problem]:
         """Return the places from which the flag cannot be removed safely."""
         problems = []
         for name in self.work.hosts:

@@ -28,11 +28,11 @@ class RecoveryProcedure(Procedure):
 
     terms = RECOVERY
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Keep an approved plan's survivor if the diagnosis chose another only for being the leader now."""
-        chosen, approved = self.run.reached.get(found.survivor), self.run.approved_survivor
+        chosen, approved = self.run.reached.get(diagnosis.survivor), self.run.approved_survivor
         is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
-        return replace(found, survivor=approved) if is_any_member and approved in found.members else found
+        return replace(diagnosis, survivor=approved) if is_any_member and approved in diagnosis.members else diagnosis
 
     def applies(self) -> bool:
         """Return True, because there is always a verdict to report."""

@@ -52,12 +52,12 @@ class Procedures:
         self.repairs = [kind(run) for kind in REPAIRS]
         restore, recovery = SalvageProcedure(run), RecoveryProcedure(run)
         main = restore if restore.applies() else recovery
-        named: Procedure = next((one for one in self.repairs if one.is_alone), main)
+        named: Procedure = next((repair for repair in self.repairs if repair.is_alone), main)
         abort = AbortProcedure(run, named)
         self.all: tuple[Procedure, ...] = (abort, restore, *self.repairs, recovery)
         """Every procedure, in the order in which they amend the diagnosis."""
         self.active: tuple[Procedure, ...] = (
-            (abort,) if abort.applies() else (main, *(one for one in self.repairs if one.applies()))
+            (abort,) if abort.applies() else (main, *(repair for repair in self.repairs if repair.applies()))
         )
         """Those that the run carries out, under one confirmation."""
         self.leading = abort if abort.applies() else named
@@ -86,7 +86,7 @@ def unknown_repairs(run: Run) -> list[Problem]:
     """Return the repairs in the markers that this run can neither finish nor undo. It must not remove their record."""
     kinds = {kind.name: kind for kind in REPAIRS}
     problems = []
-    for name, work in {one.name: one for marker in run.own_markers for one in marker.repairs}.items():
+    for name, work in {work.name: work for marker in run.own_markers for work in marker.repairs}.items():
         kind = kinds.get(name)
         if kind is None or not kind.is_available():
             unknown = f"Requorum {__version__} does not know it."
@@ -101,7 +101,7 @@ def repairable_faults(run: Run) -> tuple[Problem, ...]:
     """Return the faults that the run's repairs would correct, each with the command that does so."""
     when = "" if run.current_diagnosis.may_continue else ", once the other problems are resolved"
     remedy = f"{invocation.name('recovery')} repairs this{when}:\n  {invocation.command('recovery')}"
-    faults = (fault for one in Procedures(run).repairs if one.applies() for fault in one.findings())
+    faults = (fault for repair in Procedures(run).repairs if repair.applies() for fault in repair.findings())
     return tuple(replace(fault, remedy=remedy) for fault in faults)
 
 
@@ -122,7 +122,9 @@ _NEEDED_ONLY_TO_START = (
 
 def uncorrected(run: Run, problems: list[Problem]) -> list[Problem]:
     """Return the preflight problems that no repair of this run corrects, and for which it leaves no host out."""
-    corrected = {(code, host) for one in Procedures(run).repairs for code in one.corrects for host in one.work.hosts}
+    corrected = {
+        (code, host) for repair in Procedures(run).repairs for code in repair.corrects for host in repair.work.hosts
+    }
     corrected |= {(problem.code, problem.host) for problem in run.current_diagnosis.left_out}
     corrected |= {(code, host) for host in run.inventory.decisions.lost for code in _NEEDED_ONLY_TO_START}
     return [problem for problem in problems if (problem.code, problem.host) not in corrected]

@@ -73,7 +73,7 @@ class Repair(Procedure):
         """Return what a resumed run or an abort cannot find out again. The marker keeps the first value of each key."""
         return {}
 
-    def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterable[Problem]:
         """Return why the repair must not be made."""
         return ()
 
@@ -127,8 +127,8 @@ class Repair(Procedure):
     @property
     def work(self) -> RepairWork:
         """The hosts and details, as diagnosed. It has no hosts if the repair does not apply."""
-        found = self.run.diagnosis.repairs if self.run.diagnosis else ()
-        return next((one for one in found if one.name == self.name), RepairWork(self.name, ()))
+        repairs = self.run.diagnosis.repairs if self.run.diagnosis else ()
+        return next((work for work in repairs if work.name == self.name), RepairWork(self.name, ()))
 
     @property
     def is_irreversible(self) -> bool:
@@ -148,7 +148,7 @@ class Repair(Procedure):
         return self.is_available() and run.mode != "abort" and not is_restore
 
     def _recorded(self) -> list[RepairWork]:
-        return [one for marker in self.run.own_markers for one in marker.repairs if one.name == self.name]
+        return [work for marker in self.run.own_markers for work in marker.repairs if work.name == self.name]
 
     def _pending(self) -> RepairWork | None:
         """Return what earlier runs have begun and what is found now."""
@@ -157,9 +157,9 @@ class Repair(Procedure):
         recorded = self._recorded()
         hosts = set(self.find() if self.may_begin else ())
         details = dict(self.details() if hosts else {})
-        for one in recorded:
-            hosts.update(one.hosts)
-            details.update(one.details)
+        for work in recorded:
+            hosts.update(work.hosts)
+            details.update(work.details)
         return self._work(hosts, details)
 
     def _work(self, hosts: Collection[str], details: Mapping[str, str]) -> RepairWork | None:
@@ -168,39 +168,39 @@ class Repair(Procedure):
         in_order = tuple(name for name in present if name in hosts)
         return RepairWork(self.name, in_order, tuple(sorted(details.items()))) if in_order else None
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
-        return self._with_work(found, self._pending())
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
+        return self._with_work(diagnosis, self._pending())
 
-    def _with_work(self, found: HostDiagnosis, work: RepairWork | None) -> HostDiagnosis:
+    def _with_work(self, diagnosis: HostDiagnosis, work: RepairWork | None) -> HostDiagnosis:
         if work is None:
-            return found
+            return diagnosis
         return replace(
-            found,
-            verdict=Verdict.UNFINISHED if found.verdict is Verdict.HEALTHY else found.verdict,
-            proof=(*found.proof, self._describe_pending(work)),
-            repairs=(*found.repairs, work),
+            diagnosis,
+            verdict=Verdict.UNFINISHED if diagnosis.verdict is Verdict.HEALTHY else diagnosis.verdict,
+            proof=(*diagnosis.proof, self._describe_pending(work)),
+            repairs=(*diagnosis.repairs, work),
         )
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the plan and the obstacles or, in an abort, what is undone and whether that is still possible."""
         for work in (self.run.local_state.get(Overtaken) or Overtaken()).repairs:
             if work.name == self.name:
-                found = self._add_task(found, work)
+                diagnosis = self._add_task(diagnosis, work)
         if not self.applies():
-            return found
-        if found.rollback is not None:
-            return self._add_undo(self.add_plan(found), found.rollback)
+            return diagnosis
+        if diagnosis.rollback is not None:
+            return self._add_undo(self.add_plan(diagnosis), diagnosis.rollback)
 
-        is_outage = _is_outage(found, self.run)
+        is_outage = _is_outage(diagnosis, self.run)
         unreachable = [name for name in self.work.hosts if name not in self.run.reached]
         if unreachable and not is_outage:
             summary, remedy = "It is unreachable, and its repair is unfinished.", "Bring the host up, then rerun."
-            return found.refused(Problem("host-unreachable", name, summary, remedy) for name in unreachable)
-        postponed = {*unreachable, *self.find_postponed(found)}
-        planned = self._plan_without(found, postponed)
+            return diagnosis.refused(Problem("host-unreachable", name, summary, remedy) for name in unreachable)
+        postponed = {*unreachable, *self.find_postponed(diagnosis)}
+        planned = self._plan_without(diagnosis, postponed)
         # A first run is refused instead, because the operator can simply leave out what asks for the repair.
         if is_outage and self.run.own_markers and planned.obstacles:
-            planned = self._plan_without(found, postponed.union(self.find_optional(found)))
+            planned = self._plan_without(diagnosis, postponed.union(self.find_optional(diagnosis)))
         return planned.diagnosis.refused(planned.obstacles)
 
     def _plan_without(self, diagnosis: HostDiagnosis, postponed: Collection[str]) -> _Planned:
@@ -237,14 +237,14 @@ class Repair(Procedure):
     def _describe_pending(self, work: RepairWork) -> str:
         return Routine(f"A repair is pending on {', '.join(work.hosts)}: {self.title}.")
 
-    def _add_undo(self, found: HostDiagnosis, plan: RollbackPlan) -> HostDiagnosis:
+    def _add_undo(self, diagnosis: HostDiagnosis, plan: RollbackPlan) -> HostDiagnosis:
         if self.is_irreversible:
             remedy = f"Finish the repair:\n  {invocation.command('recovery')}"
             plan = replace(plan, problems=(*plan.problems, Problem(ABORT_TOO_LATE, "", self._too_late(), remedy)))
         if undo := self.describe_undo():
             actions = (*(f"{name}: {undo}" for name in self.work.hosts), *plan.actions)
             plan = replace(plan, actions=actions, restores_hosts=True)
-        return found.with_plan(plan)
+        return diagnosis.with_plan(plan)
 
     def _too_late(self) -> str:
         return f"The point of no return, {self.no_return}, has passed. This repair cannot be rolled back."

@@ -31,71 +31,86 @@ class ReplaceMembers(Repair):
     title = "Replace damaged or diverged members"
     steps_file = bundle.REPLACE_STEPS
 
-    def _alarmed(self, found: HostDiagnosis) -> list[str]:
+    def _alarmed(self, diagnosis: HostDiagnosis) -> list[str]:
         reached = self.run.reached
-        return [name for name in found.members or reached if has_alarm(reached[name], CORRUPT)]
+        return [name for name in diagnosis.members or reached if has_alarm(reached[name], CORRUPT)]
 
     @property
     def _has_alarm(self) -> bool:
         return bool(self._alarmed(self.run.current_diagnosis))
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Record each replacement under its member ID, which the new member will not have."""
-        must_start = found.verdict in (Verdict.LOST, Verdict.RESTARTABLE) and found.survivor in self._alarmed(found)
+        must_start = diagnosis.verdict in (Verdict.LOST, Verdict.RESTARTABLE) and diagnosis.survivor in self._alarmed(
+            diagnosis
+        )
         if must_start and not (bundle.ROOT / "runbook" / _ALARM_STEPS).is_file():
             summary = f"Its database has the CORRUPT alarm. This runbook lacks {_ALARM_STEPS}, which disarms it."
-            found = found.refused([Problem("survivor-corrupt", found.survivor, summary, "Use `requorum recover`.")])
+            diagnosis = diagnosis.refused(
+                [Problem("survivor-corrupt", diagnosis.survivor, summary, "Use `requorum recover`.")]
+            )
         if not self.is_available():
-            return found.refused(self._unavailable(found))
+            return diagnosis.refused(self._unavailable(diagnosis))
         if not self.may_begin:
-            return super().diagnose(found)
+            return super().diagnose(diagnosis)
         begun = self._pending() or RepairWork(self.name, ())
-        hosts = {*begun.hosts, *(one.host for one in found.replaced)} or set(self._alarmed(found))
+        hosts = {*begun.hosts, *(replacement.host for replacement in diagnosis.replaced)} or set(
+            self._alarmed(diagnosis)
+        )
         if not hosts:
-            return found
-        details = dict(begun.details) | {one.member: one.reason for one in found.replaced if one.member}
-        ahead = list(found.plan(RestartPlan).ahead)
+            return diagnosis
+        details = dict(begun.details) | {
+            replacement.member: replacement.reason for replacement in diagnosis.replaced if replacement.member
+        }
+        ahead = list(diagnosis.plan(RestartPlan).ahead)
         # Data without a readable WAL has no member ID.
-        ahead += [one.host for one in found.replaced if one.reason in (DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE)]
+        ahead += [
+            replacement.host
+            for replacement in diagnosis.replaced
+            if replacement.reason in (DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE)
+        ]
         details |= {f"ahead {name}": HAS_MORE for name in ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
-        loss = found.possible_loss
+        loss = diagnosis.possible_loss
         if loss and {HAS_MORE, NOT_CHOSEN, DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
             loss = replace(loss, has_replaced_writes=True)
         return replace(
-            found,
-            verdict=Verdict.UNFINISHED if found.verdict is Verdict.HEALTHY else found.verdict,
+            diagnosis,
+            verdict=Verdict.UNFINISHED if diagnosis.verdict is Verdict.HEALTHY else diagnosis.verdict,
             possible_loss=loss,
-            repairs=(*found.repairs, RepairWork(self.name, in_order, tuple(sorted(details.items())))),
+            repairs=(*diagnosis.repairs, RepairWork(self.name, in_order, tuple(sorted(details.items())))),
         )
 
-    def _unavailable(self, found: HostDiagnosis) -> Iterator[Problem]:
+    def _unavailable(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield what a runbook without the steps cannot do. Its ordinary steps do remove a member that is declared lost."""
-        reasons = {one.host: f"{one.reason} {one.evidence}".strip() for one in found.replaced}
+        reasons = {
+            replacement.host: f"{replacement.reason} {replacement.evidence}".strip()
+            for replacement in diagnosis.replaced
+        }
         for host in self.run.inventory.etcd.hosts:
             if host.name in reasons and not host.lost:
                 lost = Decisions(lost=(host.name,))
                 remedy = f"To remove it, {rerun_with(lost)}. A later run without that flag lets the host rejoin."
                 yield Problem("data-damaged", host.name, reasons[host.name], remedy, lost, Evidence.DAMAGED_DATA)
-            elif host.replace and host.name in found.members:
+            elif host.replace and host.name in diagnosis.members:
                 summary = f"It cannot be replaced, because this runbook lacks {self.steps_file}."
                 yield Problem("repair-unknown", host.name, summary, "Use the runbook of this version of Requorum.")
 
     def findings(self) -> Iterator[Problem]:
         if self._has_alarm:
             yield Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so etcd refuses every write.")
-        for one in self.run.current_diagnosis.replaced:
-            if one.reason in (DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED):
-                yield Problem("members-differ", one.host, one.reason)
-            elif one.reason not in (REQUESTED, DECLARED_LOST):
-                yield Problem("data-damaged", one.host, f"{one.reason} {one.evidence}".strip())
+        for replacement in self.run.current_diagnosis.replaced:
+            if replacement.reason in (DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED):
+                yield Problem("members-differ", replacement.host, replacement.reason)
+            elif replacement.reason not in (REQUESTED, DECLARED_LOST):
+                yield Problem("data-damaged", replacement.host, f"{replacement.reason} {replacement.evidence}".strip())
 
     def explain_verdict(self) -> str:
         """Return what `degraded` means if the member to replace still responds."""
-        found, reached = self.run.diagnosis, self.run.reached
-        replaced = found.replaced if found and found.verdict is Verdict.DEGRADED else ()
-        if any(reached[one.host].api.is_healthy for one in replaced):
-            fate = "replaced" if self._rejoining(one.host for one in replaced) else "removed"
+        diagnosis, reached = self.run.diagnosis, self.run.reached
+        replaced = diagnosis.replaced if diagnosis and diagnosis.verdict is Verdict.DEGRADED else ()
+        if any(reached[replacement.host].api.is_healthy for replacement in replaced):
+            fate = "replaced" if self._rejoining(replacement.host for replacement in replaced) else "removed"
             return f"The cluster has quorum, but a member has to be {fate}."
         return super().explain_verdict()
 
@@ -106,9 +121,9 @@ class ReplaceMembers(Repair):
         return "Its data will be backed up, and the host will get a new member."
 
     def consequences(self) -> Iterator[Item]:
-        for one in self.run.current_diagnosis.replaced:
-            if not self.run.inventory.consent.keeps_stopped(one.host):
-                yield "Replace", f"{one.host}. {one.reason} {self.describe()}"
+        for replacement in self.run.current_diagnosis.replaced:
+            if not self.run.inventory.consent.keeps_stopped(replacement.host):
+                yield "Replace", f"{replacement.host}. {replacement.reason} {self.describe()}"
         if self._has_alarm:
             yield "Alarm", "The CORRUPT alarm will be disarmed once all remaining members have the same data."
 

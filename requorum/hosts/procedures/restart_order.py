@@ -34,17 +34,17 @@ def diagnosis_of(roles: Roles | Run) -> HostDiagnosis:
 
 def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
     """Return whether the cluster has a quorum at that moment while one of its running voters is stopped."""
-    found, reached = diagnosis_of(roles), roles.reached
-    final, kept = roles.hosts(Role.FINAL_MEMBERS), {*found.members, *found.to_start}
-    removed = voter_ids_of(found.removals)
-    absent = 0 if found.verdict is Verdict.LOST else len(found.missing) + len(found.unknown_members)
+    diagnosis, reached = diagnosis_of(roles), roles.reached
+    final, kept = roles.hosts(Role.FINAL_MEMBERS), {*diagnosis.members, *diagnosis.to_start}
+    removed = voter_ids_of(diagnosis.removals)
+    absent = 0 if diagnosis.verdict is Verdict.LOST else len(diagnosis.missing) + len(diagnosis.unknown_members)
     remaining = len(kept) + absent
-    survivor = reached.get(found.survivor)
+    survivor = reached.get(diagnosis.survivor)
     if survivor and survivor.api.is_healthy and survivor.api.members:
         staying = {member.id for member in survivor.api.members.voters} - removed
         present = {own_id(facts) for name, facts in reached.items() if name in final}
         remaining, absent = len(staying), min(absent, len(staying - present))
-    serving = [name for name in {*kept, *(one.host for one in found.replaced)} if name in reached]
+    serving = [name for name in {*kept, *(replacement.host for replacement in diagnosis.replaced)} if name in reached]
     running, voters = {
         Moment.AT_ONCE: (sum(reached[name].api.is_healthy for name in serving), remaining + len(removed)),
         Moment.AFTER_STARTS: (len(kept), remaining + len(removed)),
@@ -59,14 +59,14 @@ def can_wait_for_joins(roles: Roles | Run) -> bool:
 
     It does not if hosts join as voters, or if the members restart before the joins for another reason.
     """
-    found, reached = diagnosis_of(roles), roles.reached
+    diagnosis, reached = diagnosis_of(roles), roles.reached
     final = [reached[name] for name in roles.hosts(Role.FINAL_MEMBERS) if name in reached]
     return (
-        not found.down
-        and not found.is_survivor_exposed
-        and len({*found.members, *found.to_start}) > 1
-        and not any(roles.hosts(one) for one in (Role.PROBED_MEMBERS, Role.BUMPED))
-        and not set(roles.hosts(Role.MOVED)) & set(found.members)
-        and (not found.joiners or has_learners(reached[found.survivor], final))
+        not diagnosis.down
+        and not diagnosis.is_survivor_exposed
+        and len({*diagnosis.members, *diagnosis.to_start}) > 1
+        and not any(roles.hosts(role) for role in (Role.PROBED_MEMBERS, Role.BUMPED))
+        and not set(roles.hosts(Role.MOVED)) & set(diagnosis.members)
+        and (not diagnosis.joiners or has_learners(reached[diagnosis.survivor], final))
         and can_spare_a_member(roles, Moment.AFTER_JOINS)
     )

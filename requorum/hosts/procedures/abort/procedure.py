@@ -23,12 +23,12 @@ class AbortProcedure(Procedure):
         super().__init__(run)
         self._undone = undone
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         if not self.applies():
-            return found
+            return diagnosis
         run = self.run
         plan = plan_rollback(run.inventory, run.survey, run.client_hosts)
-        return found.with_plan(replace(plan, left=(*self._changed_since, *plan.left)))
+        return diagnosis.with_plan(replace(plan, left=(*self._changed_since, *plan.left)))
 
     @property
     def _changed_since(self) -> tuple[str, ...]:

@@ -83,7 +83,9 @@ def plan_rollback(
         *_check_empty_hosts_stopped(reached, kept),
         *duplicate_machines(clients, reached, inventory.all_names),
     ]
-    for marker in sorted({replace(one, found=None) for one in markers.values()}, key=lambda one: one.recovery):
+    for marker in sorted(
+        {replace(marker, found=None) for marker in markers.values()}, key=lambda marker: marker.recovery
+    ):
         doubts = check_membership(marker, inventory, survey)
         if doubts and _can_ignore(doubts, marker, reached):
             left.append(
@@ -95,7 +97,7 @@ def plan_rollback(
     problems += [_unreachable_client(host) for host in client_hosts.values() if isinstance(host, UnreachableHost)]
     problems += [problem for facts in reached for problem in _check_restorable(facts)]
 
-    newest = max(markers.values(), key=lambda one: one.recovery)
+    newest = max(markers.values(), key=lambda marker: marker.recovery)
     no_action = "Remove the marker." if newest.repairs else "Only remove the marker."
     return HostRollbackPlan(
         recovery=newest.recovery,

@@ -60,8 +60,10 @@ def survey_hosts(
         except RemoteError as error:
             return error
 
-    found = list(pool.map(read, remotes))
-    return [one for one in found if isinstance(one, HostFacts)], [one for one in found if isinstance(one, RemoteError)]
+    outcomes = list(pool.map(read, remotes))
+    return [facts for facts in outcomes if isinstance(facts, HostFacts)], [
+        error for error in outcomes if isinstance(error, RemoteError)
+    ]
 
 
 def compare_with_backups(run: Run) -> tuple[list[Problem], str]:

@@ -100,13 +100,13 @@ class HostJob:
             predecessors=find_predecessors(cluster_id, self._part / SNAPSHOT, restores, earlier),
             bumps=find_bumps(restores, earlier),
             consistent_index=snapshot.consistent_index,
-            member_ids=tuple(f"{one:x}" for one in sorted(snapshot.member_ids)),
+            member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
         )
 
     def _may_have_v2_data(self, voters: Sequence[HostFacts]) -> bool:
         """Return False if no member enables the v2 API, or one lists no key. The sandboxes are then not needed."""
         enabled = [facts for facts in voters if facts.enables_v2]
-        for facts in (one for one in enabled if one.v2.served):
+        for facts in (voter for voter in enabled if voter.v2.served):
             try:
                 listing = self._remotes[facts.name].run(f"{CTL}{CTL2}ctl2 ls /", seconds=90)
             except RemoteError:
@@ -119,7 +119,9 @@ class HostJob:
         problems = {f.name: backup_source.check_host_space(f, self._inventory, with_v2=with_v2) for f in voters}
         sources = sorted((f for f in voters if not problems[f.name]), key=lambda f: with_v2 and not f.enables_v2)
         if not sources:
-            raise NoBackupError([one for found in problems.values() for one in found], is_refusal=True)
+            raise NoBackupError(
+                [problem for host_problems in problems.values() for problem in host_problems], is_refusal=True
+            )
         needed = max(map(database_bytes, sources)) * (2 if with_v2 else 1)
         require_local_room(self._staging, needed)
         return sources

@@ -53,10 +53,10 @@ def objections(inventory: Inventory, reached: Sequence[HostFacts], unreachable: 
     return []
 
 
-def _is_same_cluster(one: HostFacts, other: HostFacts) -> bool:
+def _is_same_cluster(first: HostFacts, other: HostFacts) -> bool:
     """Return whether both members list each other. A forced start keeps the cluster ID, so that is not enough."""
-    ids = {facts.api.status.cluster_id for facts in (one, other) if facts.api.status}
-    pairs = ((one, other), (other, one))
+    ids = {facts.api.status.cluster_id for facts in (first, other) if facts.api.status}
+    pairs = ((first, other), (other, first))
     return len(ids) == 1 and all(a.member_id in {member.id for member in b.members} for a, b in pairs)
 
 

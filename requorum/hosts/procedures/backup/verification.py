@@ -116,18 +116,18 @@ def verify_file(path: Path, identities: Sequence[Path], inventory: Inventory | N
     """Verify a snapshot file, which may be packed or encrypted. The result is like that of `verify_backup`."""
     inspect = ("next", invocation.subcommand(f"inspect {shlex.quote(str(path))}"))
     try:
-        with open_inputs([path], identities) as (one, *others):
-            if one.unopened:
-                raise SnapshotError(one.unopened[0])
-            if others or one.database is None:
+        with open_inputs([path], identities) as (source, *others):
+            if source.unopened:
+                raise SnapshotError(source.unopened[0])
+            if others or source.database is None:
                 return Status.UNUSABLE, [inspect, (Status.UNUSABLE.name, f"{path} is not a single snapshot.")]
             try:
-                snapshot = read_file(one.database, str(path))
+                snapshot = read_file(source.database, str(path))
             except SnapshotError as error:  # `open_inputs` has recognized it as a database
                 is_headless = error.problem.code == "snapshot-not-a-database"
                 raise (damaged(str(path), "its first pages are unreadable") if is_headless else error) from None
             finally:
-                one.require_unchanged()
+                source.require_unchanged()
             rows = [("snapshot", _describe_data(snapshot.revision, snapshot.key_count, snapshot.etcd_version))]
             rows += [("note", note) for note in snapshot.notes]
             if inventory:
@@ -157,9 +157,9 @@ def _unreadable(location: Location, error: OSError) -> list[Row]:
 
 
 def _describe(problems: Sequence[Problem]) -> list[Row]:
-    label = "mismatch" if all(one.code in _DAMAGE_CODES for one in problems) else "error"
-    found = [(label, f"{one.host}: {one.summary}" if one.host else one.summary) for one in problems]
-    return [*found, *(("next", one.remedy) for one in problems)]
+    label = "mismatch" if all(problem.code in _DAMAGE_CODES for problem in problems) else "error"
+    rows = [(label, f"{problem.host}: {problem.summary}" if problem.host else problem.summary) for problem in problems]
+    return [*rows, *(("next", problem.remedy) for problem in problems)]
 
 
 @dataclass

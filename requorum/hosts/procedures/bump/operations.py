@@ -102,14 +102,14 @@ def swap(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> list[Cha
 
 def settle(facts: HostFacts) -> list[Change]:
     """Make the data directory fit to start after an interrupted bump: finish the swap, or discard what was staged."""
-    found = bump_stage(facts)
-    if facts.marker is None or found is None:
+    stage = bump_stage(facts)
+    if facts.marker is None or stage is None:
         return []
     recovery = facts.marker.recovery
     purpose = staged_purpose(facts)
     if is_swapping(facts):
         return [*runtime_of(facts).fence(facts), *swap(facts, recovery, purpose)]
-    removal = RemoveStaging if found is Stage.INSTALLED else DiscardRestored
+    removal = RemoveStaging if stage is Stage.INSTALLED else DiscardRestored
     return [removal(facts.name, _staging(facts, recovery, purpose))]
 
 

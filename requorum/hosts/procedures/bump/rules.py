@@ -31,12 +31,12 @@ def add_forced_bump(run: Run) -> HostDiagnosis:
 
     Every run decides again until the bump is made, so the operator can still turn it off.
     """
-    found = run.current_diagnosis
-    if found.rollback or found.restore or found.verdict is Verdict.UNDELETE:
-        return found
+    diagnosis = run.current_diagnosis
+    if diagnosis.rollback or diagnosis.restore or diagnosis.verdict is Verdict.UNDELETE:
+        return diagnosis
     decision, record = _decide(run)
     problems = decision.problems if decision else ()
-    return found.with_plan(BumpPlan(decision, record)).refused(problems or _check_copy_can_be_forced(run))
+    return diagnosis.with_plan(BumpPlan(decision, record)).refused(problems or _check_copy_can_be_forced(run))
 
 
 def _check_copy_can_be_forced(run: Run) -> list[Problem]:
@@ -102,13 +102,17 @@ def _lag(survivor: HostFacts, reached: list[HostFacts]) -> int:
         return 0
     highest = max(facts.on_disk.revision or 0 for facts in reached if facts.on_disk)
     # Data from before an earlier bump is behind by that bump, even if no host has the bumped data any more.
-    bumps = (one.bump for one in recorded_bumps(reached) if not includes_bump(survivor, one))
+    bumps = (record.bump for record in recorded_bumps(reached) if not includes_bump(survivor, record))
     return max([highest - (survivor.on_disk.revision or 0), *bumps])
 
 
 def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
     """Return the restore that makes the bump. If the data comes from a snapshot, the record still names that."""
-    origins = (one for one in recorded_bumps([survivor]) if isinstance(one, Restore) and includes_bump(survivor, one))
+    origins = (
+        record
+        for record in recorded_bumps([survivor])
+        if isinstance(record, Restore) and includes_bump(survivor, record)
+    )
     return replace(
         next(origins, Restore(snapshot="", source="", members=())),
         members=(RestoredMember(survivor.name, survivor.conf.name, survivor.conf.peer_urls),),

@@ -151,21 +151,21 @@ class CertificateRepair(Repair):
             hosts.update(name for name, facts in reached.items() if facts.has_data and not is_stopped(facts))
         return {name: tuple(configured_kinds(facts)) for name, facts in reached.items() if name in hosts}
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""
         work = self._pending()
         if work is None:
-            return found
-        if _is_refused_only_for_writes(found, work):
-            found = self._diagnose_hidden_quorum(found)
-        found = super().diagnose(found)
-        if not found.down and found.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
+            return diagnosis
+        if _is_refused_only_for_writes(diagnosis, work):
+            diagnosis = self._diagnose_hidden_quorum(diagnosis)
+        diagnosis = super().diagnose(diagnosis)
+        if not diagnosis.down and diagnosis.verdict in (Verdict.DEGRADED, Verdict.UNFINISHED):
             # A member with only an outdated peer CA still serves its clients, and must restart too.
-            serving = [name for name in rules.find_outdated(self.run.reached) if name in found.members]
-            return replace(found, to_start=tuple(dict.fromkeys((*found.to_start, *serving))))
-        if found.verdict is Verdict.RESTARTABLE:
-            return self._put_running_members_first(found, work)
-        return found
+            serving = [name for name in rules.find_outdated(self.run.reached) if name in diagnosis.members]
+            return replace(diagnosis, to_start=tuple(dict.fromkeys((*diagnosis.to_start, *serving))))
+        if diagnosis.verdict is Verdict.RESTARTABLE:
+            return self._put_running_members_first(diagnosis, work)
+        return diagnosis
 
     def _put_running_members_first(self, diagnosis: HostDiagnosis, work: RepairWork) -> HostDiagnosis:
         """Adapt the plan of a restart to members that are running, and may have a quorum that cannot be queried."""
@@ -227,21 +227,21 @@ class CertificateRepair(Repair):
     def add_plan(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         return diagnosis.with_plan(Renewal(self._orders(diagnosis), self._serving_renewals(diagnosis)))
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """If certificates are a reason to refuse, also say why they cannot be issued again."""
         # A renewal that has begun is not refused. It postpones the restarts that are no longer safe.
         if self.run.request.renew_certificates and not self._recorded():
-            found = found.refused(self._check_renewal(found))
-        found = super().conclude(found)
+            diagnosis = diagnosis.refused(self._check_renewal(diagnosis))
+        diagnosis = super().conclude(diagnosis)
         kept = [name for name, facts in self.run.reached.items() if is_renewed(facts) and rules.needs_restart(facts)]
-        if found.rollback and kept:
+        if diagnosis.rollback and kept:
             left = f"etcd may still use the old certificates on {', '.join(kept)}. Restart it, one host at a time."
-            found = found.with_plan(replace(found.rollback, left=(*found.rollback.left, left)))
-        blamed = [problem.host for problem in found.problems if problem.code in (*self.corrects, _WRITING)]
+            diagnosis = diagnosis.with_plan(replace(diagnosis.rollback, left=(*diagnosis.rollback.left, left)))
+        blamed = [problem.host for problem in diagnosis.problems if problem.code in (*self.corrects, _WRITING)]
         for name in blamed:
             if name in self.run.reached:
-                found = found.refused(self._explain_not_replaced(self.run.reached[name]))
-        return found
+                diagnosis = diagnosis.refused(self._explain_not_replaced(self.run.reached[name]))
+        return diagnosis
 
     def _explain_not_replaced(self, facts: HostFacts) -> list[Problem]:
         # If a wrong clock makes the dates look wrong, the operator has to correct the clock, and needs no CA.
@@ -345,12 +345,12 @@ class CertificateRepair(Repair):
         orders = rules.add_renewals(run.orders(), run.reached, self.work.hosts, run.client_names, self._days)
         return tuple(orders[name] for name in dict.fromkeys((*run.certified_hosts, *orders)) if name in orders)
 
-    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield why the certificates cannot be issued, and what would still be wrong with them."""
         reached = self.run.reached
-        orders = found.plan(Renewal).orders
+        orders = diagnosis.plan(Renewal).orders
         # Such a host stays fenced, so neither its certificates nor its clock concern the members.
-        outside = set(found.others) - set(found.joiners)
+        outside = set(diagnosis.others) - set(diagnosis.joiners)
         for order in orders:
             # A problem of a join only leaves that host out.
             if order.is_renewal and order.host not in outside:

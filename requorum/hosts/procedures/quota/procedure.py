@@ -101,16 +101,16 @@ class FreeSpace(Repair):
                 "alarm-nospace", "", "The database has reached its quota (NOSPACE), so etcd refuses every write."
             )
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, unless only data that is going to be replaced is out of space."""
-        kept = rules.kept_members(found, self.run.reached)
+        kept = rules.kept_members(diagnosis, self.run.reached)
         is_needless = kept and not any(map(is_out_of_space, kept)) and not (self._recorded() or self._is_offered)
-        return found if is_needless else super().diagnose(found)
+        return diagnosis if is_needless else super().diagnose(diagnosis)
 
     def details(self) -> Mapping[str, str]:
         """Return the alarm's cause, and how far each database was compacted before the repair."""
-        found = {name: self._compacted(name) for name, facts in self.run.reached.items() if facts.has_data}
-        details = {_COMPACTED + name: str(revision) for name, revision in found.items() if revision is not None}
+        revisions = {name: self._compacted(name) for name, facts in self.run.reached.items() if facts.has_data}
+        details = {_COMPACTED + name: str(revision) for name, revision in revisions.items() if revision is not None}
         if self._is_offered:
             return {**details, _CAUSE: _NEARLY_FULL}
         members = _possible_members(self.run)
@@ -177,28 +177,30 @@ class FreeSpace(Repair):
         if self.is_early and self.members and not can_spare_a_member(self.run, Moment.AT_ONCE):
             yield PAUSE_WARNING
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Refuse if the live data fills the quota or a disk. If it is not measured, the disks must hold the whole file."""
-        found = super().conclude(found)
-        source = self.run.reached.get(found.survivor)
-        if found.rollback or source is None or not self.members or self.only_disarms(self.run):
-            return found
+        diagnosis = super().conclude(diagnosis)
+        source = self.run.reached.get(diagnosis.survivor)
+        if diagnosis.rollback or source is None or not self.members or self.only_disarms(self.run):
+            return diagnosis
         tightest, quota = _smallest_quota(self.run)
         size = database_bytes(source)
         if size > quota // 2:
             try:
                 usage = self._usage(source)
             except (DataError, OSError, RemoteError, ValueError) as error:
-                found = replace(found, proof=(*found.proof, f"The live data could not be measured: {error}"))
+                diagnosis = replace(
+                    diagnosis, proof=(*diagnosis.proof, f"The live data could not be measured: {error}")
+                )
             else:
-                found, size = found.refused(rules.check_live_data_fits(usage, tightest, quota)), usage.size
-        return found.refused(
+                diagnosis, size = diagnosis.refused(rules.check_live_data_fits(usage, tightest, quota)), usage.size
+        return diagnosis.refused(
             problem
             for name in self.members
             for problem in rules.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
         )
 
-    def obstacles(self, found: HostDiagnosis) -> Iterable[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterable[Problem]:
         """Return a quota that is too small for a database that this run does not shrink."""
         return _check_unshrunk_database(self.run)
 
@@ -212,12 +214,12 @@ class FreeSpace(Repair):
     @classmethod
     def select(cls, roles: Roles | Run) -> list[str]:
         """Return the members whose space is still to be freed. NOSPACE may have been disarmed with CORRUPT."""
-        found = roles.diagnosis
-        if found is None or cls.name not in (repairs := {work.name for work in found.repairs}):
+        diagnosis = roles.diagnosis
+        if diagnosis is None or cls.name not in (repairs := {work.name for work in diagnosis.repairs}):
             return []
-        kept = rules.kept_members(found, roles.reached)
-        is_early = any((_CAUSE, _NEARLY_FULL) in work.details for work in found.repairs)
-        is_full = any(map(is_out_of_space, kept)) or bool(found.to_defragment)
+        kept = rules.kept_members(diagnosis, roles.reached)
+        is_early = any((_CAUSE, _NEARLY_FULL) in work.details for work in diagnosis.repairs)
+        is_full = any(map(is_out_of_space, kept)) or bool(diagnosis.to_defragment)
         if not is_full and (is_early or REPLACE in repairs):
             is_full = rules.needs_space_without_alarm(kept, is_early=is_early)
         return [facts.name for facts in kept] if is_full else []
@@ -319,7 +321,7 @@ class RaiseQuota(Repair):
             f"Running members will be restarted one at a time.{pause}"
         )
 
-    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield the hosts whose quota cannot be edited, and a quota that is still too small."""
         for facts in (self.run.reached[name] for name in self.work.hosts):
             if reason := self._why_not_editable(facts):

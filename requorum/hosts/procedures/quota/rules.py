@@ -24,9 +24,9 @@ def effective_quota(facts: HostFacts) -> int:
     return min(configured_quota(facts), running or configured_quota(facts))
 
 
-def kept_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[HostFacts]:
+def kept_members(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[HostFacts]:
     """Return the voters that keep their database. Any one of them can raise the alarm, so stopped ones count too."""
-    survivor = reached.get(found.survivor)
+    survivor = reached.get(diagnosis.survivor)
     voters = survivor.api.members.voters if survivor and survivor.api.members else ()
     started = {member.id for member in voters if member.client_urls}
 
@@ -34,9 +34,9 @@ def kept_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list
         has_own_data = facts.data is not None and facts.data.node_id in started
         # What an attempt to force this member has left is undone only by its join.
         can_start = has_own_data and not facts.unit.forced and not facts.machine.saved_segment
-        return facts.name in found.members or can_start
+        return facts.name in diagnosis.members or can_start
 
-    return [facts for name, facts in reached.items() if name not in found.others and is_kept(facts)]
+    return [facts for name, facts in reached.items() if name not in diagnosis.others and is_kept(facts)]
 
 
 def needs_space_without_alarm(kept: Sequence[HostFacts], *, is_early: bool) -> bool:
@@ -59,8 +59,8 @@ def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Pro
         f"The current keys need about {readable(usage.size)}, and the quota is {readable(quota)}. "
         "Dropping old revisions would not free enough space. The largest key prefixes are:",
         *(
-            f"  {readable(one.size):>9}  {one.keys:>7} {'key ' if one.keys == 1 else 'keys'}  {repr(one.text)[2:-1]}"
-            for one in usage.largest
+            f"  {readable(prefix.size):>9}  {prefix.keys:>7} {'key ' if prefix.keys == 1 else 'keys'}  {repr(prefix.text)[2:-1]}"
+            for prefix in usage.largest
         ),
     )
     deletion = "While the cluster has quorum, you can instead delete keys that you do not need, and rerun."

@@ -92,8 +92,8 @@ class Restoration:
         etcd = self._cluster.survivor
         result = self._cluster.run.remotes[etcd.name].run(harmless(f"{CTL}ctl alarm list"), seconds=30)
         if result.exit != 0:
-            found = result.stderr.strip()
-            raise UnexpectedOutputError(etcd.name, expected="the list of alarms", found=found, advice=etcd.log_advice)
+            failure = result.stderr.strip()
+            raise UnexpectedOutputError(etcd.name, expected="the list of alarms", found=failure, advice=etcd.log_advice)
         return sorted(set(re.findall(r"alarm:(\w+)", result.stdout)))
 
 
@@ -134,9 +134,9 @@ def compare_members(snapshot: Snapshot, bump: int, remotes: Mapping[str, Remote]
 
     with open_store(snapshot) as store:
         saved = SavedKeys(store)
-        found = map_concurrently(compare, remotes)
-    problems = [problem for problems, _ in found for problem in problems]
-    notes = [note for _, notes in found for note in notes]
+        findings = map_concurrently(compare, remotes)
+    problems = [problem for problems, _ in findings for problem in problems]
+    notes = [note for _, notes in findings for note in notes]
     if not problems and not notes:
         notes = [f"Every member has the snapshot's {snapshot.key_count} keys, with the same values and revisions."]
     return problems, notes

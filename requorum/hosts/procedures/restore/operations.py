@@ -111,4 +111,6 @@ def separate_wal_dir(facts: HostFacts) -> str:
 
 
 def _members(restore: Restore) -> tuple[Member, ...]:
-    return tuple(Member(restore.member_ids[one.host], one.name, one.peer_urls, (), False) for one in restore.members)
+    return tuple(
+        Member(restore.member_ids[member.host], member.name, member.peer_urls, (), False) for member in restore.members
+    )

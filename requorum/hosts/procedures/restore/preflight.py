@@ -54,7 +54,7 @@ def check_restorable(
 def _check_distinct(facts: HostFacts, members: Sequence[HostFacts], coordinator: HostFacts) -> list[Problem]:
     """Find settings that were copied from another host. `check_joinable` compares the name with the coordinator's."""
     conf, problems = facts.conf, []
-    for other in (one for one in members if one.name != facts.name):
+    for other in (member for member in members if member.name != facts.name):
         if conf.name == other.conf.name and coordinator.name not in (facts.name, other.name):
             summary = f"{conf.spell('name')} is {conf.name}, the same as on {other.name}."
             problems.append(Problem("member-name-duplicate", facts.name, summary, advise_renaming(facts)))
@@ -119,7 +119,7 @@ def _highest_revision(facts: HostFacts) -> int:
         facts.api.status.revision if facts.api.status else 0,
         (facts.data.revision or 0) if facts.data else 0,
         facts.db_only_revision,
-        *(one.revision + one.bump for one in earlier if one),
+        *(record.revision + record.bump for record in earlier if record),
     )
 
 

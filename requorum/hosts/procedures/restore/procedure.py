@@ -62,12 +62,12 @@ class RestoreProcedure(Procedure):
     @property
     def _restore(self) -> Restore | None:
         """The restore that this run plans, carries out or rolls back; None if it is about no restore."""
-        run, found = self.run, self.run.diagnosis
-        if found is None or run.mode == "checks":
+        run, diagnosis = self.run, self.run.diagnosis
+        if diagnosis is None or run.mode == "checks":
             return None
-        if found.verdict is Verdict.RESTORE and not found.rollback:
-            return run.marker.restore or found.restore
-        if found.verdict is Verdict.LOST and not found.rollback:
+        if diagnosis.verdict is Verdict.RESTORE and not diagnosis.rollback:
+            return run.marker.restore or diagnosis.restore
+        if diagnosis.verdict is Verdict.LOST and not diagnosis.rollback:
             return None
         return next((marker.restore for marker in run.own_markers if marker.restore), None)
 
@@ -93,7 +93,9 @@ class RestoreProcedure(Procedure):
         if run.reached or run.mode in ("checks", "abort"):
             return ""
         stored, failure = search_bucket(run.inventory)
-        backups = [one for one in (*search_backups(run.inventory, (), run.folder.parent), *stored) if one.cluster_id]
+        backups = [
+            backup for backup in (*search_backups(run.inventory, (), run.folder.parent), *stored) if backup.cluster_id
+        ]
         if not (backups or failure):
             return ""
         return lines(
@@ -143,34 +145,36 @@ class RestoreProcedure(Procedure):
 
     def _compare(self, snapshot: Snapshot) -> HostDiagnosis:
         inventory, survey = self.run.inventory, compare_hosts(self.run.surveyor, self.run.survey, snapshot)
-        found = diagnose_restore(inventory, survey, snapshot)
-        plan = replace(found.plan(RestorePlan), snapshot=snapshot, survey=survey)
+        diagnosis = diagnose_restore(inventory, survey, snapshot)
+        plan = replace(diagnosis.plan(RestorePlan), snapshot=snapshot, survey=survey)
         if plan.restore is None or plan.restore.token:
-            return found.with_plan(plan)
+            return diagnosis.with_plan(plan)
         survey = without_markers(survey)
         hosts = list(reached_hosts(survey))
-        found = found.with_plan(replace(plan, survey=survey)).refused(self._check_certificates_left())
-        found = found.refused(check_versions(snapshot, [facts for facts in hosts if facts.name in found.members]))
-        return found.refused(bump_for_restore(inventory, hosts, plan.restore, snapshot).problems)
+        diagnosis = diagnosis.with_plan(replace(plan, survey=survey)).refused(self._check_certificates_left())
+        diagnosis = diagnosis.refused(
+            check_versions(snapshot, [facts for facts in hosts if facts.name in diagnosis.members])
+        )
+        return diagnosis.refused(bump_for_restore(inventory, hosts, plan.restore, snapshot).problems)
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
-        run, restore = self.run, found.restore
-        if not run.request.restore and not found.rollback and restore is None:
-            if not found.problems:
-                return found
+        run, restore = self.run, diagnosis.restore
+        if not run.request.restore and not diagnosis.rollback and restore is None:
+            if not diagnosis.problems:
+                return diagnosis
             from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
 
             remotes = [run.remotes[name] for name in run.reached]
-            return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
-        if restore is None or found.snapshot is None:
-            return self._with_alternative(found)
-        bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, found.snapshot)
+            return suggest_snapshots(diagnosis, run.inventory, remotes, run.folder.parent)
+        if restore is None or diagnosis.snapshot is None:
+            return self._with_alternative(diagnosis)
+        bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, diagnosis.snapshot)
         if not run.own_markers:
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
-        return found.with_plan(BumpPlan(bump)).with_plan(replace(found.plan(RestorePlan), restore=restore))
+        return diagnosis.with_plan(BumpPlan(bump)).with_plan(replace(diagnosis.plan(RestorePlan), restore=restore))
 
-    def _with_alternative(self, found: HostDiagnosis) -> HostDiagnosis:
+    def _with_alternative(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Offer another snapshot for a damaged or missing one. An unfinished restore can continue only with its own."""
         from requorum.run.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 
@@ -178,15 +182,17 @@ class RestoreProcedure(Procedure):
         # The problem of a directory lists the snapshots in it already.
         is_missing = ":" not in run.request.restore and not os.path.exists(run.request.restore)
         codes = ("snapshot-not-found",) if is_missing else DAMAGE_CODES
-        damage = next((one for one in found.problems if one in problems and one.code in codes), None)
+        damage = next(
+            (problem for problem in diagnosis.problems if problem in problems and problem.code in codes), None
+        )
         if damage is None or any(marker.restore for marker in run.own_markers):
-            return found
+            return diagnosis
         ids = set(filter(None, map(own_id, run.reached.values())))
         remotes = {name: run.remotes[name] for name in run.reached}
         given, revision = run.request.restore, run.request.to_revision
         advice = offer_alternative(given, run.inventory, remotes, run.folder.parent, ids, revision)
         return with_remedy(
-            without_call_for_snapshot(found), damage, damage.remedy, advice, evidence=Evidence.OPERATOR_REQUEST
+            without_call_for_snapshot(diagnosis), damage, damage.remedy, advice, evidence=Evidence.OPERATOR_REQUEST
         )
 
     def applies(self) -> bool:

@@ -28,6 +28,8 @@ def without_call_for_snapshot(diagnosis: HostDiagnosis) -> HostDiagnosis:
     general = {problem.remedy for problem in diagnosis.problems if problem.code == "no-usable-data"}
     return replace(
         diagnosis,
-        problems=tuple(replace(one, remedy="") if one.remedy in general else one for one in diagnosis.problems),
+        problems=tuple(
+            replace(problem, remedy="") if problem.remedy in general else problem for problem in diagnosis.problems
+        ),
         advice=tuple(text for text in diagnosis.advice if text not in general),
     )

@@ -91,12 +91,14 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> HostDiagnosis:
         ),
         *(Routine(f"{name}: {_describe_host(facts)}") for name, facts in hosts.survey.items()),
     )
-    found = _weigh_losses(_roles(hosts, restore, names, coordinator, proof), hosts, hosts.reached, snapshot)
+    diagnosis = _weigh_losses(_roles(hosts, restore, names, coordinator, proof), hosts, hosts.reached, snapshot)
     rescued = snapshot.replayed.rescued if snapshot.replayed else None
     if rescued and rescued.auth == "unknown" and (accept := inventory.consent.ask_for([LossKind.AUTHENTICATION])):
         remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
-        return refusal(*found.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept), proof=proof)
-    return found
+        return refusal(
+            *diagnosis.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept), proof=proof
+        )
+    return diagnosis
 
 
 def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> HostDiagnosis:
@@ -107,13 +109,13 @@ def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> HostD
         return _repeat(hosts, cluster)
     if problems := _missing_hosts(hosts, cluster) or rules.first_objection(_BEFORE_RESTORE, hosts):
         return refusal(*problems, proof=proof)
-    found = _roles(hosts, restore, members, marker.survivor if marker.survivor in members else members[0], proof)
+    diagnosis = _roles(hosts, restore, members, marker.survivor if marker.survivor in members else members[0], proof)
     if cluster.has_started:  # Its members must not be fenced again.
-        others = tuple(name for name in found.others if name not in members)
-        return replace(found, others=others, possible_loss=_usual_loss(snapshot))
+        others = tuple(name for name in diagnosis.others if name not in members)
+        return replace(diagnosis, others=others, possible_loss=_usual_loss(snapshot))
     # The old cluster may have continued, or a host may have come back, since the first run.
     with_old_data = [facts for facts in hosts.reached if facts.cluster_id != restore.cluster_id]
-    return _weigh_losses(found, hosts, with_old_data, snapshot)
+    return _weigh_losses(diagnosis, hosts, with_old_data, snapshot)
 
 
 def _roles(
@@ -141,8 +143,10 @@ def _repeat(hosts: Hosts, cluster: RestoredCluster) -> HostDiagnosis:
         f"To discard it and restore the snapshot again, remove {RESTORED_PATH} on every host and add `--accept-loss`."
     )
     if cluster.is_serving:
-        found = diagnose(hosts.inventory, hosts.survey)
-        return replace(found, proof=(done, again, *found.proof)).with_plan(RestorePlan(is_already_restored=True))
+        diagnosis = diagnose(hosts.inventory, hosts.survey)
+        return replace(diagnosis, proof=(done, again, *diagnosis.proof)).with_plan(
+            RestorePlan(is_already_restored=True)
+        )
     remedy = lines(
         "Recover that cluster instead, to keep what was written since:",
         command(invocation.command("recovery", restore="")),
@@ -168,11 +172,13 @@ def _weigh_losses(
     """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
     inventory = hosts.inventory
     is_given_up = inventory.consent.gives_up_unreadable
-    found = {f.name: describe_losses(f, snapshot, is_declared_lost=is_given_up(f.name)) for f in holders}
+    losses_by_host = {f.name: describe_losses(f, snapshot, is_declared_lost=is_given_up(f.name)) for f in holders}
     for retired in list_leftovers(hosts.survey, snapshot.revision):
-        found[retired.name] = [describe_extra_writes(copy) for copy in list_newer_copies(retired, hosts.survey)]
+        losses_by_host[retired.name] = [
+            describe_extra_writes(copy) for copy in list_newer_copies(retired, hosts.survey)
+        ]
     hosts_by_loss: dict[str, list[str]] = {}
-    for name, texts in found.items():
+    for name, texts in losses_by_host.items():
         for text in texts:
             hosts_by_loss.setdefault(text, []).append(name)
     losses = [f"{', '.join(names)}: {text}" for text, names in hosts_by_loss.items()]
@@ -182,7 +188,7 @@ def _weigh_losses(
         return replace(roles, possible_loss=_usual_loss(snapshot))
     if is_accepted:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
-        names = ", ".join(name for name, texts in found.items() if texts)
+        names = ", ".join(name for name, texts in losses_by_host.items() if texts)
         accepted = (
             f"Writes that exist only on {names} are lost too, as {acceptance(inventory)} allows. "
             "The present data is moved aside."
@@ -196,7 +202,7 @@ def _weigh_losses(
         )
     if snapshot.replayed:
         return refusal(_replay_loss_problem(snapshot, [*in_replay, *losses]), proof=roles.proof)
-    is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
+    is_healthy = any(facts.api.is_healthy and losses_by_host[facts.name] for facts in holders)
     headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
     summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
     accept = flags_for(LossKind.REBUILD)
@@ -205,7 +211,9 @@ def _weigh_losses(
         "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
         command(invocation.command("abort" if is_begun else "recovery", restore="")),
     )
-    is_hidden = any(facts.machine.data_hidden and found[facts.name] for facts in holders)  # That data may be intact.
+    is_hidden = any(
+        facts.machine.data_hidden and losses_by_host[facts.name] for facts in holders
+    )  # That data may be intact.
     recommended = Decisions() if is_hidden else accept
     problem = Problem("restore-would-lose-data", "", summary, remedy, recommended, Evidence.OPERATOR_REQUEST)
     problem = problem.offering(accept, f"To give it up, {rerun_with(accept)}. The data is then moved aside.")

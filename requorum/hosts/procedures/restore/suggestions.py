@@ -25,7 +25,9 @@ def suggest_snapshots(
         remotes: The etcd hosts that the survey reached.
         runs: The directory that contains this cluster's runs.
     """
-    old = next((one for one in diagnosis.problems if one.code in ("no-usable-data", "no-eligible-survivor")), None)
+    old = next(
+        (problem for problem in diagnosis.problems if problem.code in ("no-usable-data", "no-eligible-survivor")), None
+    )
     if old is None:
         return diagnosis
     searched = [f"{inventory.backup.directory} on the reached hosts", str(search.local_directory(inventory)), str(runs)]
@@ -34,8 +36,8 @@ def suggest_snapshots(
         searched.append(str(inventory.backup.to))
     # A salvage has compared the snapshots with the members' files, so its command is the better one.
     has_command = diagnosis.plan(RestorePlan).has_salvage_command
-    found = [*search.search_backups(inventory, remotes, runs), *stored]
-    listed = describe_found(found, searched, recommends=not has_command)
-    if not found and not has_command and old.code == "no-usable-data":
+    snapshots = [*search.search_backups(inventory, remotes, runs), *stored]
+    listed = describe_found(snapshots, searched, recommends=not has_command)
+    if not snapshots and not has_command and old.code == "no-usable-data":
         listed += f"\nIf you have one elsewhere, run:\n  {invocation.command('recovery', restore='SNAPSHOT')}"
     return with_remedy(diagnosis, old, old.remedy, failure, listed)

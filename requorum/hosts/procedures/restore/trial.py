@@ -117,7 +117,7 @@ inspect_upload_destination"""
         """Remove the copy and the directories that were made for it. Return whether that succeeded."""
         made = [self.directory, *self.directory.parents][: before.missing_directories]
         files = [f"{self.path}.part"] + [str(self.path)] * (not before.has_file)
-        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(f"rmdir {quote(str(one))}" for one in made)]
+        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(f"rmdir {quote(str(path))}" for path in made)]
         with suppress(RemoteError):
             return self.remote.run(harmless("\n".join([*lines, "exit 0"])), seconds=120).exit == 0
         return False
@@ -184,16 +184,18 @@ class _Distribution:
 
         pool = ThreadPoolExecutor(max_workers=max(1, len(self.hosts)))
         try:
-            return [problem for found in pool.map(guarded, self.hosts) for problem in found]
+            return [problem for problems in pool.map(guarded, self.hosts) for problem in problems]
         finally:
             pool.shutdown(wait=False)  # Ctrl-C must not wait for the uploads
 
     def _check_space(self, facts: HostFacts) -> list[Problem]:
-        found = self.before[facts.name] = self.uploads[facts.name].inspect()
-        needed = 0 if found.has_file else self.snapshot.size
+        destination = self.before[facts.name] = self.uploads[facts.name].inspect()
+        needed = 0 if destination.has_file else self.snapshot.size
         needed += self.snapshot.size + SANDBOX_EXTRA if facts.name in self.tried else 0
         purpose = "the snapshot and the sandbox that tests it" if facts.name in self.tried else "the snapshot"
-        return check_room("snapshot-no-space", Place(facts.name, str(self.directory), found.room), needed, purpose)
+        return check_room(
+            "snapshot-no-space", Place(facts.name, str(self.directory), destination.room), needed, purpose
+        )
 
     def _put_and_try(self, facts: HostFacts) -> list[Problem]:
         snapshot, upload = self.snapshot, self.uploads[facts.name]

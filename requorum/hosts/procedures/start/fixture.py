@@ -29,10 +29,10 @@ class Starter:
     def __init__(self, cluster: Cluster, without: Collection[str] = ()) -> None:
         """Neither start nor wait for the members in `without`."""
         self._without = without
-        self._cluster, found = cluster, cluster.diagnosis
-        protected = [found.survivor] if found.is_survivor_exposed else []  # This run has stopped it.
+        self._cluster, diagnosis = cluster, cluster.diagnosis
+        protected = [diagnosis.survivor] if diagnosis.is_survivor_exposed else []  # This run has stopped it.
         self.members = [
-            cluster.member(name) for name in dict.fromkeys((*protected, *found.to_start)) if name not in without
+            cluster.member(name) for name in dict.fromkeys((*protected, *diagnosis.to_start)) if name not in without
         ]
         """The members to start, in order."""
         self._started_at: dict[str, int] = {}
@@ -66,14 +66,16 @@ class Starter:
 
     def await_quorum(self, executor: Executor) -> list[Problem]:
         """Wait until the started members and the survivor serve, and return why they do not."""
-        found = self._cluster.diagnosis
-        for name in dict.fromkeys((*self._started_at, *(found.members if found.down else ()))):
+        diagnosis = self._cluster.diagnosis
+        for name in dict.fromkeys((*self._started_at, *(diagnosis.members if diagnosis.down else ()))):
             if name in self._without:
                 continue
             try:
                 problems = self._explain(executor, self._wait(executor, self._cluster.member(name), serves=True))
             except ChangeStoppedError:  # It may lack a quorum because another member has exited since its start.
-                exits = dict(one for etcd in self.members for one in self._wait(executor, etcd, serves=False).items())
+                exits = dict(
+                    host_exit for etcd in self.members for host_exit in self._wait(executor, etcd, serves=False).items()
+                )
                 problems = self._explain(executor, exits) or self._explain_timeout(executor)
                 if not problems:
                     raise
@@ -98,13 +100,13 @@ class Starter:
         return check_running(hosts, hosts)
 
     def _probe(self) -> list[HostFacts]:
-        found = self._cluster.diagnosis
-        return self._probe_hosts({*found.members, *found.to_start})
+        diagnosis = self._cluster.diagnosis
+        return self._probe_hosts({*diagnosis.members, *diagnosis.to_start})
 
     def _find_hung_learners(self) -> list[HostFacts]:
         """Return the joiners that keep their data and hang. They are not started here, but may hang for the same cause."""
-        found = self._cluster.diagnosis
-        learners = set(found.joiners) - {*found.others, *found.members, *found.to_start}
+        diagnosis = self._cluster.diagnosis
+        learners = set(diagnosis.joiners) - {*diagnosis.others, *diagnosis.members, *diagnosis.to_start}
         return [facts for facts in self._probe_hosts(learners) if facts.hung_process]
 
     def _probe_hosts(self, wanted: set[str]) -> list[HostFacts]:
@@ -163,8 +165,8 @@ class Starter:
 
     def check_member_list(self) -> list[Problem]:
         """Return a problem if the new quorum has committed a membership change that the diagnosis did not count on."""
-        survivor, found = self._cluster.survivor, self._cluster.diagnosis
-        on_disk = [facts.data for facts in self._cluster.reached if facts.name in found.members and facts.data]
+        survivor, diagnosis = self._cluster.survivor, self._cluster.diagnosis
+        on_disk = [facts.data for facts in self._cluster.reached if facts.name in diagnosis.members and facts.data]
         if any(data.busy for data in on_disk):  # No list could be read, so the plan changes no membership.
             return []
         newest = max(on_disk, key=lambda data: data.last or (0, 0))

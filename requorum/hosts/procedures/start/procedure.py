@@ -56,24 +56,28 @@ class StartRepair(Repair):
     steps_file = "test_stopped_members.py"
     corrects = (PERMISSIONS,)
 
-    def diagnose(self, found: HostDiagnosis) -> HostDiagnosis:
+    def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the hosts of this run to those of earlier runs, except for members that are now to be replaced."""
         work = self._pending() or RepairWork(self.name, ())
         hosts = set(work.hosts)
         if self.may_begin:
-            stopped = (name for name in found.to_start if is_stopped(self.run.reached[name]))
-            hosts = {*hosts, *stopped, *with_wrong_owner(found, self.run.reached)} - set(found.others)
+            stopped = (name for name in diagnosis.to_start if is_stopped(self.run.reached[name]))
+            hosts = {*hosts, *stopped, *with_wrong_owner(diagnosis, self.run.reached)} - set(diagnosis.others)
             may_force = self.run.inventory.consent.allows(LossKind.INTACT_MAJORITY)
-            skips_start = may_force or any(problem.code == EXITS for problem in found.problems)
+            skips_start = may_force or any(problem.code == EXITS for problem in diagnosis.problems)
             if skips_start and any(map(is_failing_now, self.run.reached.values())):
-                found = replace(found, settling=True)  # The cause may have gone a moment ago.
+                diagnosis = replace(diagnosis, settling=True)  # The cause may have gone a moment ago.
         work = replace(work, hosts=tuple(name for name in self.run.inventory.host_names if name in hosts))
-        return replace(found, repairs=(*found.repairs, work)) if work.hosts else found
+        return replace(diagnosis, repairs=(*diagnosis.repairs, work)) if work.hosts else diagnosis
 
     def try_copies(self) -> bool:
         """Start a copy of each failed member that keeps its data, to learn if that is the cause. Return whether there was one."""
-        run, found = self.run, self.run.current_diagnosis
-        kept = {*found.members, *found.to_start, *(one.host for one in found.problems if one.code == EXITS)}
+        run, diagnosis = self.run, self.run.current_diagnosis
+        kept = {
+            *diagnosis.members,
+            *diagnosis.to_start,
+            *(problem.host for problem in diagnosis.problems if problem.code == EXITS),
+        }
         failed = [facts for name, facts in run.reached.items() if name in kept and is_exiting(facts)]
         if not failed or not self.may_begin:
             return False
@@ -84,15 +88,15 @@ class StartRepair(Repair):
     def watch(self) -> HostDiagnosis | None:
         return refuse_if_stopped_again(self.run)
 
-    def conclude(self, found: HostDiagnosis) -> HostDiagnosis:
+    def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Say what an abort leaves. Stopping a member again could cost the cluster its quorum."""
-        found = super().conclude(found)
-        if found.rollback is None or not self.applies():
-            return found
+        diagnosis = super().conclude(diagnosis)
+        if diagnosis.rollback is None or not self.applies():
+            return diagnosis
         left = f"{', '.join(self.work.hosts)}: A corrected owner or mode stays, and a started etcd is not stopped."
-        return found.with_plan(replace(found.rollback, left=(*found.rollback.left, left)))
+        return diagnosis.with_plan(replace(diagnosis.rollback, left=(*diagnosis.rollback.left, left)))
 
-    def obstacles(self, found: HostDiagnosis) -> Iterator[Problem]:
+    def obstacles(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield the permissions that are not corrected, because the directory has other uses."""
         for name in self.work.hosts:
             yield from check_user_access(self.run.reached[name], creates_wal=False)

@@ -57,13 +57,15 @@ class Undelete(BaseUndelete[Run], Procedure):
 
     def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Find the member that takes the writes. Whatever else the cluster needs is left to another run."""
-        found = ordinary()
-        if reason := self._why_not_writable(found):
-            denials = [problem for problem in found.problems if "auth" in problem.code.split("-")]
-            return self._refuse(found, reason, denials)
-        return self._accept(found, tuple(name for name in found.members if self.run.reached[name].api.is_healthy))
+        diagnosis = ordinary()
+        if reason := self._why_not_writable(diagnosis):
+            denials = [problem for problem in diagnosis.problems if "auth" in problem.code.split("-")]
+            return self._refuse(diagnosis, reason, denials)
+        return self._accept(
+            diagnosis, tuple(name for name in diagnosis.members if self.run.reached[name].api.is_healthy)
+        )
 
-    def _why_not_writable(self, found: HostDiagnosis) -> str:
+    def _why_not_writable(self, diagnosis: HostDiagnosis) -> str:
         serving = {name: facts for name, facts in self.run.reached.items() if facts.api.is_healthy}
         if not serving:
             return NO_QUORUM
@@ -71,8 +73,12 @@ class Undelete(BaseUndelete[Run], Procedure):
             return f"Recovery {self.run.recovery} is unfinished."
         if any(is_out_of_space(facts) or has_alarm(facts, CORRUPT) for facts in serving.values()):
             return REFUSES_WRITES
-        is_split = serving.keys() & {*found.others, *found.other_cluster}
-        if is_split or serving.keys().isdisjoint(found.members) or found.verdict in (Verdict.UNPROVEN, Verdict.LOST):
+        is_split = serving.keys() & {*diagnosis.others, *diagnosis.other_cluster}
+        if (
+            is_split
+            or serving.keys().isdisjoint(diagnosis.members)
+            or diagnosis.verdict in (Verdict.UNPROVEN, Verdict.LOST)
+        ):
             return DATA_IN_DOUBT
         return ""
 

@@ -38,11 +38,11 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
         lost = frozenset(host.name for host in hosts if host.lost)
         hints = {host.name: Hints.of(host) for host in hosts}
         survey = Surveyor(remotes, str(inventory.backup.directory), lost=lost, hints=hints).all().values()
-        unreachable = [one for one in survey if isinstance(one, UnreachableHost)]
-        reached = [one for one in survey if isinstance(one, HostFacts)]
+        unreachable = [host for host in survey if isinstance(host, UnreachableHost)]
+        reached = [facts for facts in survey if isinstance(facts, HostFacts)]
         if not reached:
             return History(unreachable)
-        unreachable = [one for one in unreachable if one.name not in lost]
+        unreachable = [host for host in unreachable if host.name not in lost]
         sources = Sources(HostProvider(inventory, remotes, reached, reports / inventory.cluster, given), given)
         cleanup.callback(sources.close)
         try:

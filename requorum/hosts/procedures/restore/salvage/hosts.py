@@ -131,27 +131,33 @@ class _HostBases(Bases):
         """The snapshots, backups and old copies that can be summarized. Those with a checksum come first."""
         with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
             near_data = pool.map(self._search_near_data, self._hosts)
-            found = search_backups(self._inventory, (self._remotes[one.name] for one in self._hosts), self._runs)
-            found += [one for some in near_data for one in some]
-        return [*self._as_bases(found), *self._shared]
+            snapshots = search_backups(
+                self._inventory, (self._remotes[facts.name] for facts in self._hosts), self._runs
+            )
+            snapshots += [snapshot for some in near_data for snapshot in some]
+        return [*self._as_bases(snapshots), *self._shared]
 
     def add_bucket(self) -> bool:
         """Add the backups in S3 to `copies`, and return whether that has brought new bases or a failure to report."""
         if self._has_asked_bucket:
             return False
         self._has_asked_bucket = True
-        found, self.bucket_failure = search_bucket(self._inventory)
-        self.copies.extend(self._as_bases(found))
-        return bool(found or self.bucket_failure)
+        backups, self.bucket_failure = search_bucket(self._inventory)
+        self.copies.extend(self._as_bases(backups))
+        return bool(backups or self.bucket_failure)
 
-    def _as_bases(self, found: Sequence[FoundSnapshot]) -> list[Base]:
+    def _as_bases(self, snapshots: Sequence[FoundSnapshot]) -> list[Base]:
         own = {base.source for base in self.own}
-        unread = {one.source for one in found if one.revision is None or (one.cluster_id and not one.consistent_index)}
+        unread = {
+            copy.source
+            for copy in snapshots
+            if copy.revision is None or (copy.cluster_id and not copy.consistent_index)
+        }
         self.unread += sorted(unread - own)
         return [
-            Base(one.source, one.consistent_index, one.revision, one.member_ids)
-            for one in sorted(found, key=lambda one: not one.has_checksum)
-            if one.revision is not None and one.source not in own
+            Base(copy.source, copy.consistent_index, copy.revision, copy.member_ids)
+            for copy in sorted(snapshots, key=lambda copy: not copy.has_checksum)
+            if copy.revision is not None and copy.source not in own
         ]
 
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
@@ -164,12 +170,12 @@ class _HostBases(Bases):
     def _fetch_shared(self, base: Base, facts: HostFacts, copy: ExitStack) -> Snapshot | str:
         """Return a left-out member's database as it was at the last entry that both histories have."""
         is_serving = facts.api.is_healthy
-        found = self._fetch_snapshot(facts.name, base.source, copy) if is_serving else self._fetch_copy(base, copy)
-        if isinstance(found, str) or found.consistent_index <= base.index:
-            return found
+        snapshot = self._fetch_snapshot(facts.name, base.source, copy) if is_serving else self._fetch_copy(base, copy)
+        if isinstance(snapshot, str) or snapshot.consistent_index <= base.index:
+            return snapshot
         path = copy.enter_context(temp_directory()) / "db"
         try:
-            write_at_index(found, base.index, path)
+            write_at_index(snapshot, base.index, path)
         except DataError as error:
             return f"The database {base.source} is damaged: {error}."
         return replace(read_file(path, base.source), modified_at=None)
@@ -178,9 +184,9 @@ class _HostBases(Bases):
         """Ask a serving member for its database, because a copy of the file could be torn."""
         try:
             path, directory = source.removeprefix(f"{host}:"), copy.enter_context(temp_directory())
-            found = read_file(fetch_database(self._remotes[host], path, directory, is_serving=True), source)
-            if found.has_checksum:
-                return replace(found, modified_at=None)
+            snapshot = read_file(fetch_database(self._remotes[host], path, directory, is_serving=True), source)
+            if snapshot.has_checksum:
+                return replace(snapshot, modified_at=None)
         except LocalDiskFullError:
             raise
         except (RemoteError, DataError, SnapshotError):
@@ -191,7 +197,7 @@ class _HostBases(Bases):
         )
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
-        facts = next(one for one in self._hosts if one.name == member.name)
+        facts = next(host for host in self._hosts if host.name == member.name)
         return has_newest_record(self._remotes[facts.name], facts.conf.snap_dir, snapshot)
 
     def _summarize_own(self, facts: HostFacts) -> list[Base]:
@@ -216,10 +222,14 @@ class _HostBases(Bases):
         return replace(base, fault=f"etcd kept writing to {base.source} while it was read.")
 
     def _search_near_data(self, facts: HostFacts) -> list[FoundSnapshot]:
-        directories = [facts.conf.data_dir, *(one.folder for one in facts.nearby_data)]
-        found = (one for directory in directories for one in search_host(self._remotes[facts.name], directory))
+        directories = [facts.conf.data_dir, *(nearby.folder for nearby in facts.nearby_data)]
+        snapshots = (
+            snapshot for directory in directories for snapshot in search_host(self._remotes[facts.name], directory)
+        )
         # etcd writes to these files while it receives a snapshot or defragments, so they may be incomplete.
-        return [one for one in found if not posixpath.basename(one.source).startswith(("tmp", "db.tmp"))]
+        return [
+            snapshot for snapshot in snapshots if not posixpath.basename(snapshot.source).startswith(("tmp", "db.tmp"))
+        ]
 
     def _own_file(self, base: Base) -> Path:
         if base not in self._files:
@@ -258,12 +268,14 @@ class _HostWals(Wals):
 
     def _is_of_this_cluster(self, wal: Wal) -> bool:
         """Return whether a fetched WAL is this cluster's, now or before a restore. Clusters may share a backup directory."""
-        cluster_ids = {one.remains.cluster_id for one in self._found if self._is_in_member_directory(one)} - {0}
+        cluster_ids = {known.remains.cluster_id for known in self._found if self._is_in_member_directory(known)} - {0}
         if self._is_in_member_directory(wal) or wal.remains.cluster_id in cluster_ids:
             return True
         urls = {url for facts in self._hosts for url in facts.conf.peer_urls}
         for stretch in wal.remains.stretches:
-            if stretch.node_ids & self._given_ids or any(urls.intersection(one.peer_urls) for one in stretch.changes):
+            if stretch.node_ids & self._given_ids or any(
+                urls.intersection(change.peer_urls) for change in stretch.changes
+            ):
                 return True
         with suppress(DataError, RemoteError):  # etcd may have removed the segments that name the members
             db = read_database(self._remotes[wal.member.name], f"{posixpath.dirname(wal.path)}/snap", read_db())
@@ -282,15 +294,15 @@ class _HostWals(Wals):
             raise _unfetched(facts.name, facts.conf.wal_dir, error.found) from None
         if result.exit != 0:
             raise _unfetched(facts.name, facts.conf.wal_dir, result.stderr)
-        found: dict[str, Wal] = {}
+        wal_by_path: dict[str, Wal] = {}
         for line in result.stdout.split("\n"):
             modified, _, file = line.partition(" ")
             path, name = posixpath.split(posixpath.normpath(file))
             if NAME.fullmatch(name):
-                found.setdefault(path, _wal_at(facts, path)).segments[name] = float(modified)
+                wal_by_path.setdefault(path, _wal_at(facts, path)).segments[name] = float(modified)
             elif name.endswith(REPAIRED):
-                found.setdefault(path, _wal_at(facts, path)).others.add(name)
-        wals = [wal for wal in found.values() if wal.segments]
+                wal_by_path.setdefault(path, _wal_at(facts, path)).others.add(name)
+        wals = [wal for wal in wal_by_path.values() if wal.segments]
         return sorted(wals, key=lambda wal: (wal.is_current, wal.modified), reverse=True)[: _OLD_COPIES + 1]
 
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:

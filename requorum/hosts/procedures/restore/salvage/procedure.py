@@ -38,8 +38,8 @@ class SalvageProcedure(RestoreProcedure):
             return super().judge(ordinary)
         revision, unfinished = run.request.to_revision, find_resumable(reached)
         if given and not revision:
-            found = super().judge(ordinary)
-            return found if unfinished else self._with_later_writes(found)
+            diagnosis = super().judge(ordinary)
+            return diagnosis if unfinished else self._with_later_writes(diagnosis)
         asked = Replayed(revision, run.request.restore, given.sha256 if given else "")
         if unfinished and run.mode != "checks" and (revision or unfinished.restore.replayed):
             resumed = self._resume(unfinished, asked)
@@ -47,15 +47,15 @@ class SalvageProcedure(RestoreProcedure):
                 return resumed
         if revision:
             return self._repeat(asked) or self._begin(ordinary, asked, given)
-        found = ordinary()
-        if not unfinished and run.mode != "checks" and salvage.is_chosen(found, run.inventory):
+        diagnosis = ordinary()
+        if not unfinished and run.mode != "checks" and salvage.is_chosen(diagnosis, run.inventory):
             return self._begin(ordinary, asked, None)
-        if unfinished or not salvage.needs_salvage(found, reached):
-            return found
+        if unfinished or not salvage.needs_salvage(diagnosis, reached):
+            return diagnosis
         is_automatic = not salvage.may_have_data_elsewhere(run.inventory, reached)
         if run.mode == "checks" or not is_automatic:
-            found = salvage.with_offer(found, salvage.describe_offer(is_automatic=is_automatic))
-            return found.with_plan(RestorePlan(has_salvage_command=True))
+            diagnosis = salvage.with_offer(diagnosis, salvage.describe_offer(is_automatic=is_automatic))
+            return diagnosis.with_plan(RestorePlan(has_salvage_command=True))
         return self._begin(ordinary, asked, None)
 
     def _begin(self, ordinary: Callable[[], HostDiagnosis], asked: Replayed, given: Snapshot | None) -> HostDiagnosis:
@@ -68,21 +68,23 @@ class SalvageProcedure(RestoreProcedure):
             return salvage.with_offer(refusal(*problems, *others), salvage.ONCE_RESOLVED)
         try:
             chosen = None if problems else self._replayer.choose(asked, given, apart, run.inventory)
-            found = self._compare(chosen) if chosen else refusal(*problems)
+            diagnosis = self._compare(chosen) if chosen else refusal(*problems)
         except SnapshotError as error:
             if not asked.to_revision:  # The damage is the cause, and a snapshot is the next step.
                 has_advice = error.problem.code != "nothing-to-replay"
                 problem = error.problem if has_advice else replace(error.problem, remedy="")
                 return ordinary().refused([problem]).with_plan(RestorePlan(has_salvage_command=error.offers_command))
-            found = refusal(error.problem)
-        found = found.with_plan(replace(found.plan(RestorePlan), is_salvage=True))
-        loss = found.possible_loss
+            diagnosis = refusal(error.problem)
+        diagnosis = diagnosis.with_plan(replace(diagnosis.plan(RestorePlan), is_salvage=True))
+        loss = diagnosis.possible_loss
         if loss and not asked.to_revision:
-            overtaken = tuple(dict.fromkeys(one.opposite_loss for one in ordinary().excess if one.opposite_loss))
+            overtaken = tuple(
+                dict.fromkeys(excess.opposite_loss for excess in ordinary().excess if excess.opposite_loss)
+            )
             # The loss already names the members that serve.
             serving = {name for name in apart if run.reached[name].api.is_healthy} - set(ordinary().other_cluster)
             loss = replace(loss, left_out=tuple(name for name in apart if name not in serving), given_up=overtaken)
-        return replace(found, possible_loss=loss)
+        return replace(diagnosis, possible_loss=loss)
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> HostDiagnosis | None:
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""
@@ -110,13 +112,13 @@ class SalvageProcedure(RestoreProcedure):
         recorded = Snapshot(restore.source, 0, restore.snapshot, restore.revision, 0)
         return rules.diagnose_restore(self.run.inventory, self.run.survey, recorded)
 
-    def _with_later_writes(self, found: HostDiagnosis) -> HostDiagnosis:
-        plan = found.plan(RestorePlan)
+    def _with_later_writes(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
+        plan = diagnosis.plan(RestorePlan)
         has_wal = any(map(salvage.has_member_files, self.run.reached.values()))
         if plan.snapshot and has_wal and not plan.is_already_restored:
             snapshot = replace(plan.snapshot, later_wal=self._replayer.find_later_writes(plan.snapshot))
-            return found.with_plan(replace(plan, snapshot=snapshot))
-        return found
+            return diagnosis.with_plan(replace(plan, snapshot=snapshot))
+        return diagnosis
 
     def try_out(self) -> bool:
         """Let etcd replay the WAL in a sandbox."""
@@ -159,7 +161,7 @@ class SalvageProcedure(RestoreProcedure):
         elif is_repeated:
             present = find_restored_cluster(list(self.run.reached.values()))
             rebuilt_at = present.restore.revision + present.restore.bump if present else 0
-            revisions = [one.api.status.revision for one in present.hosts if one.api.status] if present else []
+            revisions = [facts.api.status.revision for facts in present.hosts if facts.api.status] if present else []
             yield salvage.describe_repeat(rebuilt_at, max(revisions, default=0))
 
     def _describe_origin(self, restore: Restore) -> Iterator[Item]:

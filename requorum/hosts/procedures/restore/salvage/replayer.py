@@ -114,10 +114,10 @@ class Replayer:
             for host in run.reached:
                 source = SnapshotSource(f"{host}:{path}", run.inventory.cluster, run.remotes, is_upload=True)
                 self._cleanup.callback(source.close)
-                found, _ = source.result()
-                if found is not None and found.sha256 == restore.snapshot:
+                snapshot, _ = source.result()
+                if snapshot is not None and snapshot.sha256 == restore.snapshot:
                     self._result = replace(
-                        found, label=restore.source, notes=(), modified_at=None, replayed=restore.replayed
+                        snapshot, label=restore.source, notes=(), modified_at=None, replayed=restore.replayed
                     )
                     break
         return self._result if isinstance(self._result, Snapshot) else None
@@ -125,8 +125,8 @@ class Replayer:
     def find_later_writes(self, given: Snapshot) -> str:
         """Return the WAL that continues a snapshot; empty if there is none."""
         if self._later is None:
-            found = self._open_sources(given).later_writes()
-            self._later = found[0] if found else ""
+            wals = self._open_sources(given).later_writes()
+            self._later = wals[0] if wals else ""
             self.close()
         return self._later
 

@@ -34,27 +34,31 @@ def has_member_files(facts: HostFacts) -> bool:
     return not is_empty_host(facts) or bool(facts.db_only_revision)
 
 
-def needs_salvage(found: HostDiagnosis, reached: Sequence[HostFacts]) -> bool:
+def needs_salvage(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]) -> bool:
     """Return whether no member can start, although some still have files."""
-    return any(problem.code == _NO_USABLE_DATA for problem in found.problems) and any(map(has_member_files, reached))
+    return any(problem.code == _NO_USABLE_DATA for problem in diagnosis.problems) and any(
+        map(has_member_files, reached)
+    )
 
 
-def is_chosen(found: HostDiagnosis, inventory: Inventory) -> bool:
+def is_chosen(diagnosis: HostDiagnosis, inventory: Inventory) -> bool:
     """Return whether the operator has named data that can be neither started nor forced.
 
     Unless it has writes that the other members lack, they must also accept the loss.
     """
-    if excess.is_chosen(found.excess, inventory):
+    if excess.is_chosen(diagnosis.excess, inventory):
         return True
-    is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in found.problems)
+    is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in diagnosis.problems)
     return is_asked and inventory.consent.allows(LossKind.SALVAGE_INSTEAD_OF_FORCE)
 
 
-def find_left_out(found: HostDiagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
+def find_left_out(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
     """Return the hosts whose files a salvage must not use: they have another history, or have continued without a member."""
-    left_out = list(found.other_cluster)
+    left_out = list(diagnosis.other_cluster)
     for facts in reached:
-        if facts.name not in left_out and any(excess.has_continued_without(facts, one.facts) for one in found.excess):
+        if facts.name not in left_out and any(
+            excess.has_continued_without(facts, holder.facts) for holder in diagnosis.excess
+        ):
             left_out.append(facts.name)
     return tuple(left_out)
 
@@ -76,10 +80,10 @@ def describe_offer(*, is_automatic: bool) -> str:
     return lines(how, command(invocation.command("recovery")))
 
 
-def with_offer(found: HostDiagnosis, offer: str) -> HostDiagnosis:
+def with_offer(diagnosis: HostDiagnosis, offer: str) -> HostDiagnosis:
     """Return a diagnosis that `needs_salvage`, with the offer of a salvage in front of the other choices."""
-    old = next(problem for problem in found.problems if problem.code == _NO_USABLE_DATA)
-    return with_remedy(found, old, offer, "Instead of a salvage, `--restore` takes a snapshot.")
+    old = next(problem for problem in diagnosis.problems if problem.code == _NO_USABLE_DATA)
+    return with_remedy(diagnosis, old, offer, "Instead of a salvage, `--restore` takes a snapshot.")
 
 
 def describe_repeat(rebuilt_at: int, revision: int) -> str:

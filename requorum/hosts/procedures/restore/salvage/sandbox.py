@@ -120,7 +120,7 @@ def check_capacity(
 
 def cleanup_script(work: PurePosixPath, parents: Sequence[PurePosixPath] = ()) -> str:
     """Return the script that stops the sandbox, and removes the working directory and those `parents` that are empty."""
-    empty = "".join(f"\nrmdir {quote(str(one))} 2>/dev/null || :" for one in parents)
+    empty = "".join(f"\nrmdir {quote(str(parent))} 2>/dev/null || :" for parent in parents)
     return f"""#: remove the sandbox of a replay
 {sandbox.STOP}
 scratch=$(readlink -m {quote(str(work))})/sandbox
