@@ -85,8 +85,8 @@ class ClientFixture(ABC, Generic[State]):
     @property
     def remaining(self) -> tuple[str, ...]:
         """The hosts that stay members while the others are removed."""
-        found = self._cluster.diagnosis
-        return tuple(dict.fromkeys((*found.members, *found.to_start)))
+        diagnosis = self._cluster.diagnosis
+        return tuple(dict.fromkeys((*diagnosis.members, *diagnosis.to_start)))
 
     def listed(self) -> tuple[str, ...]:
         """Return the hosts in the survivor's current member list, which is simulated under `--plan`."""

@@ -25,17 +25,17 @@ def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> 
         except ValueError:
             continue  # unreadable is not expired; the API server will report it more precisely
         leaves.setdefault(path, []).append(leaf)
-    invalid = {path: found for path, found in leaves.items() if not any(is_valid(one, now) for one in found)}
+    invalid = {path: in_file for path, in_file in leaves.items() if not any(is_valid(leaf, now) for leaf in in_file)}
     return tuple(
         f"{path} expired on {end:%Y-%m-%d %H:%M} UTC"
-        if (end := max(one.not_valid_after_utc for one in found)) < now
-        else f"{path} is not valid before {max(one.not_valid_before_utc for one in found):%Y-%m-%d %H:%M} UTC"
-        for path, found in invalid.items()
+        if (end := max(leaf.not_valid_after_utc for leaf in in_file)) < now
+        else f"{path} is not valid before {max(leaf.not_valid_before_utc for leaf in in_file):%Y-%m-%d %H:%M} UTC"
+        for path, in_file in invalid.items()
     )
 
 
 def names_of(pem: bytes) -> frozenset[str]:
     """Return the names in a file's first certificate: its SAN or, failing that, its CN, as Go did in 2018. Raises ValueError."""
     leaf = x509.load_pem_x509_certificate(pem)
-    common = (str(one.value) for one in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME))
+    common = (str(attribute.value) for attribute in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME))
     return frozenset(name.lower() for name in names_in(leaf) or common)

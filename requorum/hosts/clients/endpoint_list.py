@@ -66,8 +66,8 @@ def _listed_hosts(host: str, client: ClientState, text: str, known: HostAddresse
         return None
     if config is None:
         return None
-    first, *others = ({host_of_url(url, host, known) for url in one.urls} for one in config.lists)
-    return first if all(one == first for one in others) else None
+    first, *others = ({host_of_url(url, host, known) for url in url_list.urls} for url_list in config.lists)
+    return first if all(hosts == first for hosts in others) else None
 
 
 def edit_config(host: str, client: ClientState, text: str) -> list[ClientChange]:

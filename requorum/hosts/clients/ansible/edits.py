@@ -56,7 +56,7 @@ def match_hosts(inventory: Inventory, ansible: Ansible, known: Mapping[str, str]
     for name in {n for n in names.values() if list(names.values()).count(n) > 1}:
         for host_name in [h for h, n in names.items() if n == name and h.casefold() != name.casefold()]:
             ambiguous[host_name] = (names.pop(host_name),)
-    taken = {*names.values(), *(name for found in ambiguous.values() for name in found)}
+    taken = {*names.values(), *(name for candidates in ambiguous.values() for name in candidates)}
     return HostMatches(names, ambiguous, tuple(name for name in listed if name not in taken))
 
 
@@ -75,16 +75,16 @@ def _is_same_host(variables: Mapping[str, set[str]], name: str, ours: str, addre
     return ours.casefold() in matches or bool(addresses & {address, ours})
 
 
-def remaining_hosts(inventory: Inventory, survey: Survey, found: HostDiagnosis) -> set[str]:
+def remaining_hosts(inventory: Inventory, survey: Survey, diagnosis: HostDiagnosis) -> set[str]:
     """Return the hosts that are still members after the failed members have been removed."""
-    if found.verdict in (Verdict.RESTORE, Verdict.RESTARTABLE):
-        return set(found.members)
-    facts = survey.get(found.survivor)
-    if found.verdict is Verdict.LOST or not isinstance(facts, HostFacts) or facts.api.members is None:
-        return {found.survivor}
-    removed = {member.id for member in found.removals}
+    if diagnosis.verdict in (Verdict.RESTORE, Verdict.RESTARTABLE):
+        return set(diagnosis.members)
+    facts = survey.get(diagnosis.survivor)
+    if diagnosis.verdict is Verdict.LOST or not isinstance(facts, HostFacts) or facts.api.members is None:
+        return {diagnosis.survivor}
+    removed = {member.id for member in diagnosis.removals}
     kept = tuple(member for member in facts.api.members.members if member.id not in removed)
-    return {found.survivor, *voter_hosts(inventory, survey, kept)}
+    return {diagnosis.survivor, *voter_hosts(inventory, survey, kept)}
 
 
 def voter_hosts(inventory: Inventory, survey: Survey, members: Collection[Member]) -> set[str]:
@@ -156,9 +156,9 @@ def edited(inventory: Inventory, file: AnsibleFile, out: Collection[str], first:
     """
     present, original = _read(file)
     if original is not None:
-        found = match_hosts(inventory, original, file.known)
-        unknown = {name for name in found.unknown if name not in present.hosts}
-        away = {found.names[host] for host in out if host in found.names} | unknown
+        matches = match_hosts(inventory, original, file.known)
+        unknown = {name for name in matches.unknown if name not in present.hosts}
+        away = {matches.names[host] for host in out if host in matches.names} | unknown
         return _original_without(file, original, away, first)
     listed = match_hosts(inventory, present, file.known).names
     text = present.without({listed[host] for host in out if host in listed})
@@ -207,8 +207,8 @@ def restored(file: AnsibleFile) -> str:
 
 def absent(inventory: Inventory, file: AnsibleFile) -> set[str]:
     """Return the hosts of Requorum's inventory that [etcd] does not list."""
-    found = match_hosts(inventory, Ansible(file.path, file.text), file.known)
-    return {host for host in inventory.host_names if host not in found.names}
+    matches = match_hosts(inventory, Ansible(file.path, file.text), file.known)
+    return {host for host in inventory.host_names if host not in matches.names}
 
 
 def taken_out(inventory: Inventory, file: AnsibleFile) -> tuple[str, ...]:
@@ -247,20 +247,20 @@ def edit_obstacles(inventory: Inventory, file: AnsibleFile, leaving: Collection[
         return [f"{file.path} has no group [{GROUP}]. Check that it is the right file."]
     if manual_edit_reason(file):
         return []
-    found = match_hosts(inventory, present, file.known)
+    matches = match_hosts(inventory, present, file.known)
     gone = taken_out(inventory, file)
     problems = [
-        f"The entry of {host} in [{GROUP}] is ambiguous: it may be any of {', '.join(found.ambiguous[host])}."
+        f"The entry of {host} in [{GROUP}] is ambiguous: it may be any of {', '.join(matches.ambiguous[host])}."
         for host in leaving
-        if host in found.ambiguous
+        if host in matches.ambiguous
     ]
-    lost = [h for h in inventory.host_names if h in leaving and h not in {*found.names, *found.ambiguous, *gone}]
-    if lost and found.unknown:
+    lost = [h for h in inventory.host_names if h in leaving and h not in {*matches.names, *matches.ambiguous, *gone}]
+    if lost and matches.unknown:
         problems.append(
             f"{', '.join(lost)} must leave [{GROUP}] but cannot be found in it. "
-            f"These entries may be the same hosts: {_with_line_numbers(present, found.unknown)}."
+            f"These entries may be the same hosts: {_with_line_numbers(present, matches.unknown)}."
         )
-    if present.hosts and set(present.hosts) <= {found.names[host] for host in leaving if host in found.names}:
+    if present.hosts and set(present.hosts) <= {matches.names[host] for host in leaving if host in matches.names}:
         problems.append(f"[{GROUP}] would be empty, because it does not list the remaining members.")
     try:
         edited(inventory, file, {*leaving, *absent(inventory, file)})
@@ -281,11 +281,11 @@ def edit_notes(
     inventory: Inventory, file: AnsibleFile, leaving: Collection[str], joiners: Collection[str]
 ) -> list[str]:
     present = Ansible(file.path, file.text)
-    found = match_hosts(inventory, present, file.known)
+    matches = match_hosts(inventory, present, file.known)
     gone = taken_out(inventory, file)
     lines = []
     for host in inventory.host_names:
-        if host in found.names or host in gone or host in found.ambiguous:
+        if host in matches.names or host in gone or host in matches.ambiguous:
             continue
         also = present.groups.groups_of(host)
         where = f" It is in [{'], ['.join(also)}]." if also else ""
@@ -293,8 +293,10 @@ def edit_notes(
             "Requorum will not add it." if host in joiners else "Nothing is removed." if host in leaving else "Add it."
         )
         lines.append(f"{host} is not in [{GROUP}] of {file.path}.{where} {what}")
-    lines += [f"[{GROUP}] of {file.path} lists {name}, which is not in etcd.hosts." for name in found.unknown]
-    return lines + [line for host in leaving if (line := _describe_lost_variables(present, found.names.get(host, "")))]
+    lines += [f"[{GROUP}] of {file.path} lists {name}, which is not in etcd.hosts." for name in matches.unknown]
+    return lines + [
+        line for host in leaving if (line := _describe_lost_variables(present, matches.names.get(host, "")))
+    ]
 
 
 def _describe_lost_variables(present: Ansible, name: str) -> str:
@@ -323,7 +325,7 @@ def first_after(
     out = {*leaving, *absent(inventory, file)}
     after = Ansible(file.path, edited(inventory, file, out, new_first_host(inventory, file, out, holders)))
     ours = {name: host for host, name in match_hosts(inventory, present, file.known).names.items()}
-    names = [ours.get(name, name) for found in (present, after) for name in found.hosts[:1]]
+    names = [ours.get(name, name) for version in (present, after) for name in version.hosts[:1]]
     return (names[0], names[1]) if len(names) == 2 and names[0] in leaving else ("", "")
 
 
@@ -345,28 +347,28 @@ def disagreements(inventory: Inventory, file: AnsibleFile, members: Collection[s
     if not file.editable:
         return [file.error] if file.error else []
     present = Ansible(file.path, file.text)
-    found = match_hosts(inventory, present, file.known)
+    matches = match_hosts(inventory, present, file.known)
     gone = taken_out(inventory, file)
     lines = [
         f"{host} is a member but is not in [{GROUP}]." + (" A recovery removed it." if host in gone else "")
         for host in inventory.host_names
-        if host in members and host not in found.names
+        if host in members and host not in matches.names
     ]
     lines += [
         f"{name} is in [{GROUP}], but no member runs on {host}."
-        for host, name in found.names.items()
+        for host, name in matches.names.items()
         if host not in members
     ]
-    return lines + [f"{name} is in [{GROUP}] but not in etcd.hosts." for name in found.unknown]
+    return lines + [f"{name} is in [{GROUP}] but not in etcd.hosts." for name in matches.unknown]
 
 
-def add_pending_edits(inventory: Inventory, file: AnsibleFile, found: HostDiagnosis) -> HostDiagnosis:
+def add_pending_edits(inventory: Inventory, file: AnsibleFile, diagnosis: HostDiagnosis) -> HostDiagnosis:
     """Change a healthy verdict to unfinished if a member has yet to be restored to [etcd]."""
-    back = [host for host in taken_out(inventory, file) if host in found.members]
-    if found.verdict is not Verdict.HEALTHY or not back:
-        return found
+    back = [host for host in taken_out(inventory, file) if host in diagnosis.members]
+    if diagnosis.verdict is not Verdict.HEALTHY or not back:
+        return diagnosis
     proof = (
-        *found.proof,
+        *diagnosis.proof,
         *(f"{host} is a member and has yet to be restored to [{GROUP}] of {file.path}." for host in back),
     )
-    return replace(found, verdict=Verdict.UNFINISHED, proof=proof)
+    return replace(diagnosis, verdict=Verdict.UNFINISHED, proof=proof)

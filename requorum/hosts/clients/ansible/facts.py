@@ -102,8 +102,8 @@ def read(path: Path, runs: Path) -> AnsibleFile:
 def _inspect(path: Path) -> AnsibleFile:
     remedy = "Correct the file, or remove the field `ansible_inventory`. Then rerun."
     try:
-        found = path.stat()
-        if not stat.S_ISREG(found.st_mode) or found.st_size > MAX_BYTES:
+        status = path.stat()
+        if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_BYTES:
             return AnsibleFile(path, error=f"{path} is not a regular file, or is too large", advice=remedy)
         data = path.read_bytes()
     except OSError as error:
@@ -111,7 +111,7 @@ def _inspect(path: Path) -> AnsibleFile:
     text = data.decode("utf-8", "surrogateescape")
     if text.startswith(VAULT):
         return AnsibleFile(path, manual_reason="it is encrypted (ansible-vault)")
-    if found.st_mode & 0o111 or data.startswith(b"#!"):
+    if status.st_mode & 0o111 or data.startswith(b"#!"):
         return AnsibleFile(path, manual_reason="it is executable, so Ansible runs it as a dynamic inventory")
     try:
         Inventory(path, text)
@@ -119,8 +119,8 @@ def _inspect(path: Path) -> AnsibleFile:
         return AnsibleFile(path, error=f"{path}:{error.line}: {error}", advice=remedy)
     except NotEditableError as error:
         return AnsibleFile(path, manual_reason=str(error))
-    mode, owner = f"{stat.S_IMODE(found.st_mode):o}", f"{found.st_uid}:{found.st_gid}"
-    wrong = _write_obstacle(path, found)
+    mode, owner = f"{stat.S_IMODE(status.st_mode):o}", f"{status.st_uid}:{status.st_gid}"
+    wrong = _write_obstacle(path, status)
     advice = "Run as a user who can write the file, or remove the field `ansible_inventory` and edit it manually later."
     return AnsibleFile(path, text, mode, owner, wrong, advice if wrong else "")
 
@@ -144,12 +144,12 @@ def _read_original(path: Path, runs: Path) -> tuple[Original | None, str]:
     return kept, data.decode("utf-8", "surrogateescape")
 
 
-def _write_obstacle(path: Path, found: os.stat_result) -> str:
+def _write_obstacle(path: Path, status: os.stat_result) -> str:
     """Return why the file cannot be replaced with its owner preserved; empty if it can."""
     directory = path.resolve().parent
     if not os.access(directory, os.W_OK | os.X_OK):
         return f"{directory} is not writable"
     groups = {os.getegid(), *os.getgroups()}
-    if os.geteuid() != 0 and (found.st_uid != os.geteuid() or found.st_gid not in groups):
-        return f"{path} belongs to {found.st_uid}:{found.st_gid}, and user {os.geteuid()} cannot preserve that owner"
+    if os.geteuid() != 0 and (status.st_uid != os.geteuid() or status.st_gid not in groups):
+        return f"{path} belongs to {status.st_uid}:{status.st_gid}, and user {os.geteuid()} cannot preserve that owner"
     return ""

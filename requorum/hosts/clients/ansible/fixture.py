@@ -76,9 +76,9 @@ class AnsibleGroup:
             file = replace(file, record=record, original=saved or (file.text if is_new else file.original))
         return file if text is None else replace(file, text=text)
 
-    def _not_editable(self, found: str, advice: str) -> UnexpectedOutputError:
+    def _not_editable(self, reason: str, advice: str) -> UnexpectedOutputError:
         return UnexpectedOutputError(
-            CONTROL_NODE, expected=f"an editable group [{GROUP}] in {self}", found=found, advice=advice
+            CONTROL_NODE, expected=f"an editable group [{GROUP}] in {self}", found=reason, advice=advice
         )
 
     # Before the recovery
@@ -297,12 +297,13 @@ class AnsibleGroup:
         if not self.surveyed.editable:
             differences = edits.disagreements(run.inventory, self.surveyed, ())
         else:
-            found = run.current_diagnosis
-            is_down = found.down and not run.changes  # a recovery calls this at its end, when etcd is up
-            members = edits.remaining_hosts(run.inventory, run.survey, found) if is_down else self._members(cluster)
+            diagnosis = run.current_diagnosis
+            is_down = diagnosis.down and not run.changes  # a recovery calls this at its end, when etcd is up
+            members = edits.remaining_hosts(run.inventory, run.survey, diagnosis) if is_down else self._members(cluster)
             differences = edits.disagreements(run.inventory, self.now, members)
         return [
-            Problem("ansible-group-differs", "", one, f"Edit the group [{GROUP}] in {self}.") for one in differences
+            Problem("ansible-group-differs", "", difference, f"Edit the group [{GROUP}] in {self}.")
+            for difference in differences
         ]
 
 

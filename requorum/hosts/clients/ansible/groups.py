@@ -80,9 +80,9 @@ class Groups:
 
     def variables(self, host: str) -> dict[str, set[str]]:
         """Return the inline variables of a host, from all groups."""
-        found: dict[str, set[str]] = {}
+        values_by_name: dict[str, set[str]] = {}
         for entry in self.entries:
             if host in entry.hosts:
                 for name, value in entry.variables:
-                    found.setdefault(name, set()).add(value)
-        return found
+                    values_by_name.setdefault(name, set()).add(value)
+        return values_by_name

@@ -32,8 +32,8 @@ def parse(text: str) -> Groups:
         if section:
             group, state = section[1], section[2] or "hosts"
             if state not in ("hosts", "children", "vars"):
-                found = f"[{group}:{state}]"
-                raise MalformedError(number, "a section [group], [group:vars] or [group:children]", found)
+                header = f"[{group}:{state}]"
+                raise MalformedError(number, "a section [group], [group:vars] or [group:children]", header)
             if state == "vars":
                 vars_lines.setdefault(group, number)
             else:

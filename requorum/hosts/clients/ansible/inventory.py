@@ -58,11 +58,11 @@ class Inventory:
         if sum(host in entry.hosts for entry in self.groups.of(GROUP)) != 1:
             raise NotEditableError(f"{host} is not listed exactly once in [{GROUP}]")
         text = self._verified(self._insert(self.without([host]), self.groups, [host], order), self.hosts)
-        found = self._parse(text).hosts(GROUP)
-        if [h for h in found if h != host] != [h for h in self.hosts if h != host] or (found[0] == host) != (
+        listed = self._parse(text).hosts(GROUP)
+        if [h for h in listed if h != host] != [h for h in self.hosts if h != host] or (listed[0] == host) != (
             order[0] == host
         ):
-            raise NotEditableError(f"the edit would put [{GROUP}] in the wrong order: {', '.join(found)}")
+            raise NotEditableError(f"the edit would put [{GROUP}] in the wrong order: {', '.join(listed)}")
         return text
 
     def _insert(self, text: str, original: Groups, hosts: Collection[str], order: Sequence[str]) -> str:
@@ -92,10 +92,10 @@ class Inventory:
             edited = self._parse(text)
         except MalformedError as error:
             raise NotEditableError(f"the edit would make the file unreadable: {error}") from None
-        found = edited.hosts(GROUP)
-        if set(found) != set(hosts) or _other_groups(edited) != _other_groups(self.groups):
+        listed = edited.hosts(GROUP)
+        if set(listed) != set(hosts) or _other_groups(edited) != _other_groups(self.groups):
             raise NotEditableError(
-                f"the edit would change another group, or leave [{GROUP}] with {', '.join(found) or 'no hosts'}"
+                f"the edit would change another group, or leave [{GROUP}] with {', '.join(listed) or 'no hosts'}"
             )
         return text
 
@@ -155,5 +155,5 @@ def _with_eol(line: str, eol: str) -> str:
 
 
 def _eol(lines: list[str]) -> str:
-    found = _EOL.search(lines[0]) if lines else None
-    return found[1] if found else "\n"
+    match = _EOL.search(lines[0]) if lines else None
+    return match[1] if match else "\n"

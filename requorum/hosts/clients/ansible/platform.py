@@ -40,9 +40,11 @@ class AnsiblePlatform(Platform[Run]):
             return [("Ansible", f"The group [{GROUP}] in {group} will be restored.")] if group.needs_rollback else []
         if file.error or group.manual_reason:
             return []
-        absent, found = edits.absent(run.inventory, file), run.current_diagnosis
+        absent, diagnosis = edits.absent(run.inventory, file), run.current_diagnosis
         leaving = [name for name in group.leaving if name not in absent]
-        returning = [name for name in edits.taken_out(run.inventory, file) if name in {*found.joiners, *found.members}]
+        returning = [
+            name for name in edits.taken_out(run.inventory, file) if name in {*diagnosis.joiners, *diagnosis.members}
+        ]
         lines = []
         if leaving:
             lines.append(

@@ -55,9 +55,9 @@ def _root(text: str) -> yaml.Node | None:
     try:
         return compose(text, loader=_Loader)
     except NO_YAML as error:
-        line, found = locate_error(text, error)
+        line, fault = locate_error(text, error)
         kind = TooLargeError if isinstance(error, YamlLimitError) else MalformedError
-        raise kind(line, "YAML", found) from None
+        raise kind(line, "YAML", fault) from None
     except (ValueError, OverflowError):
         raise MalformedError(1, "YAML", "a number, date or escape that is not valid") from None
 

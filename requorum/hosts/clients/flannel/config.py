@@ -72,10 +72,10 @@ class FlanneldConf:
 def parse(text: str) -> FlanneldConf | None:
     """Parse the file; None if Flannel does not use etcd. Raises FlanneldConfError, with the line number."""
     try:
-        found = variables(text, PATH, is_needed={*_ENDPOINTS, *_PREFIX, _OPTIONS}.__contains__)
+        assignments = variables(text, PATH, is_needed={*_ENDPOINTS, *_PREFIX, _OPTIONS}.__contains__)
     except EnvFileError as error:
         raise FlanneldConfError(str(error)) from None
-    options = found.get(_OPTIONS)
+    options = assignments.get(_OPTIONS)
     flags = parse_flags(options.value.split() if options else ())
     if _WITHOUT_ETCD in flags and flags[_WITHOUT_ETCD] != "false":
         return None
@@ -83,7 +83,7 @@ def parse(text: str) -> FlanneldConf | None:
         if options and flag in flags:
             expected = f"this setting only in {variable}"
             raise _error(options.line, expected, f"--{flag} in {_OPTIONS}, which overrides it")
-    endpoints, prefix = _first(found, _ENDPOINTS), _first(found, _PREFIX)
+    endpoints, prefix = _first(assignments, _ENDPOINTS), _first(assignments, _PREFIX)
     if endpoints is None:
         expected = f"{_ENDPOINTS[0]}=https://HOST:2379,… (if this host does not run Flannel, move the file away)"
         raise _error(max(1, len(text.splitlines())), expected, "none in the whole file")
@@ -112,8 +112,8 @@ def parse(text: str) -> FlanneldConf | None:
     )
 
 
-def _first(found: dict[str, Assignment], names: Sequence[str]) -> Assignment | None:
-    return next((found[name] for name in names if name in found and found[name].value), None)
+def _first(assignments: dict[str, Assignment], names: Sequence[str]) -> Assignment | None:
+    return next((assignments[name] for name in names if name in assignments and assignments[name].value), None)
 
 
 def _error(line: int, expected: str, found: str) -> FlanneldConfError:

@@ -238,21 +238,23 @@ def parse_keys(output: str) -> tuple[str, tuple[Lease, ...]]:
     nodes = {node["key"].rpartition("/")[2]: node for node in response["node"].get("nodes", ())}
     try:
         leases = tuple(
-            Lease(one["key"].rpartition("/")[2], str(json.loads(one["value"])["PublicIP"]), one.get("expiration", ""))
-            for one in nodes.get("subnets", {}).get("nodes", ())
+            Lease(
+                node["key"].rpartition("/")[2], str(json.loads(node["value"])["PublicIP"]), node.get("expiration", "")
+            )
+            for node in nodes.get("subnets", {}).get("nodes", ())
         )
     except (KeyError, TypeError, ValueError) as error:
         raise ValueError(f"expected Flannel's leases in etcd, found other values ({type(error).__name__})") from None
-    return (SERVED if "config" in nodes else NO_NETWORK), tuple(sorted(leases, key=lambda one: one.subnet))
+    return (SERVED if "config" in nodes else NO_NETWORK), tuple(sorted(leases, key=lambda lease: lease.subnet))
 
 
 def format_leases(leases: Iterable[Lease]) -> str:
-    return json.dumps([asdict(one) for one in leases], indent=1) + "\n"
+    return json.dumps([asdict(lease) for lease in leases], indent=1) + "\n"
 
 
 def parse_saved_leases(text: str) -> tuple[Lease, ...]:
     """Parse the content of the LEASES file. Raises ValueError."""
     try:
-        return tuple(Lease(**one) for one in json.loads(text))
+        return tuple(Lease(**fields) for fields in json.loads(text))
     except (TypeError, ValueError) as error:
         raise ValueError(f"expected leases in {LEASES}, found {text[:200]!r} ({error})") from None

@@ -78,7 +78,9 @@ _RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "o
 def _recorded(output: str) -> str:
     """Return the notes. The survey's own record has the endpoints."""
     notes, _, files = output.partition(f"{_MANIFEST}\n")
-    return "\n".join([*(one for one in notes.splitlines() if one.partition(" ")[0] in _RECORDED_NOTES), omitted(files)])
+    return "\n".join(
+        [*(note for note in notes.splitlines() if note.partition(" ")[0] in _RECORDED_NOTES), omitted(files)]
+    )
 
 
 COMMAND = filtered(_HEADING + _READ, _recorded)
@@ -94,7 +96,7 @@ class ControlPlaneHost(ClientState):
     role: ClassVar[str] = "kubernetes"
     path: ClassVar[str] = manifest_path(API)
     original_path: ClassVar[str] = ORIGINAL
-    restart_files: ClassVar[Mapping[str, str]] = {one: parked_path(one) for one in COMPONENTS}
+    restart_files: ClassVar[Mapping[str, str]] = {component: parked_path(component) for component in COMPONENTS}
     needs_names_in_certificate: ClassVar[bool] = True
     may_have_one_endpoint: ClassVar[bool] = True
     has_own_rollback: ClassVar[bool] = True
@@ -128,7 +130,7 @@ class ControlPlaneHost(ClientState):
     @property
     def components(self) -> tuple[str, ...]:
         """The components that the host has, whether or not they are stopped."""
-        return tuple(one for one in COMPONENTS if one in (*self.active, *self.pending_restarts))
+        return tuple(component for component in COMPONENTS if component in (*self.active, *self.pending_restarts))
 
     @property
     def summary(self) -> tuple[str, str]:
@@ -148,17 +150,17 @@ class ControlPlaneHost(ClientState):
     def stopped(self, components: tuple[str, ...]) -> ControlPlaneHost:
         return replace(
             self,
-            active=tuple(one for one in self.active if one not in components),
-            running=tuple(one for one in self.running if one not in components),
-            pending_restarts=tuple(one for one in COMPONENTS if one in (*self.pending_restarts, *components)),
+            active=tuple(name for name in self.active if name not in components),
+            running=tuple(name for name in self.running if name not in components),
+            pending_restarts=tuple(name for name in COMPONENTS if name in (*self.pending_restarts, *components)),
         )
 
     def started(self, components: tuple[str, ...]) -> ControlPlaneHost:
         return replace(
             self,
-            active=tuple(one for one in COMPONENTS if one in (*self.active, *components)),
-            running=tuple(one for one in COMPONENTS if one in (*self.running, *components)),
-            pending_restarts=tuple(one for one in self.pending_restarts if one not in components),
+            active=tuple(name for name in COMPONENTS if name in (*self.active, *components)),
+            running=tuple(name for name in COMPONENTS if name in (*self.running, *components)),
+            pending_restarts=tuple(name for name in self.pending_restarts if name not in components),
         )
 
 
@@ -181,14 +183,14 @@ def parse(output: str) -> ControlPlaneHost | None:
     lines = [line.partition(" ") for line in notes.splitlines()]
 
     def values(kind: str) -> tuple[str, ...]:
-        return tuple(value for found, _, value in lines if found == kind)
+        return tuple(value for line_kind, _, value in lines if line_kind == kind)
 
     config = manifest.parse(utf8.verified_text(text, "".join(values("sum")), manifest_path(API)))
     if config is None:
         return None
     original = manifest.parse(saved)
     own, member = (" ".join(values(kind)).lower().split() for kind in ("own", "member"))
-    certificates = [(path, pem) for pem, _, path in (one.partition(" ") for one in values("certificate"))]
+    certificates = [(path, pem) for pem, _, path in (line.partition(" ") for line in values("certificate"))]
     return ControlPlaneHost(
         config=config,
         original=original,

@@ -73,16 +73,16 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     @property
     def to_stop(self) -> list[str]:
         """The hosts whose components may have cached lost objects, or are about to lose their member."""
-        found, reached = self._cluster.diagnosis, self._cluster.reached
-        is_forced = any(facts.forced for facts in reached if facts.name == found.survivor)
-        if self._cluster.is_replaced or is_forced or found.discarded:
+        diagnosis, reached = self._cluster.diagnosis, self._cluster.reached
+        is_forced = any(facts.forced for facts in reached if facts.name == diagnosis.survivor)
+        if self._cluster.is_replaced or is_forced or diagnosis.discarded:
             return list(self.hosts)
-        was_replaced = bool(found.stale_members) or any(facts.forced_by or facts.restored_by for facts in reached)
+        was_replaced = bool(diagnosis.stale_members) or any(facts.forced_by or facts.restored_by for facts in reached)
         return [
             name
             for name in self.hosts
             if ClientHost(self._run, name).was_unreachable
-            or (name in (*found.others, *found.joiners) and (was_replaced or self.is_stacked(name)))
+            or (name in (*diagnosis.others, *diagnosis.joiners) and (was_replaced or self.is_stacked(name)))
         ]
 
     @property
@@ -104,8 +104,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     @property
     def serving_before_joins(self) -> list[str]:
         """The hosts whose API servers have a working member before any host has joined."""
-        found = self._cluster.diagnosis
-        return self._served_by({found.survivor, *found.members} - {*found.others, *found.joiners})
+        diagnosis = self._cluster.diagnosis
+        return self._served_by({diagnosis.survivor, *diagnosis.members} - {*diagnosis.others, *diagnosis.joiners})
 
     @property
     def serving_at_end(self) -> list[str]:
@@ -165,7 +165,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         expired = self.surveyed(name).expired
         orders = self._run.orders() if expired else []
         issued = tuple(f"{path} " for order in orders if order.host == name for path, _, _ in order.files)
-        return [one for one in expired if not one.startswith(issued)]
+        return [description for description in expired if not description.startswith(issued)]
 
     def _can_be_queried(self, name: str) -> bool:
         """Return whether a host has what a query of its API server needs. If not, that is listed as a manual task.
@@ -294,7 +294,11 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     def remove_originals(self) -> list[Change]:
         """Return the changes that remove the saved manifests, provided that the cluster is at full membership."""
         listing = [ClientHost(self._run, name) for name in self.hosts if self.follows_members(name)]
-        return [one for client in listing for one in self.remove_original(client, complete=self._cluster.ends_complete)]
+        return [
+            change
+            for client in listing
+            for change in self.remove_original(client, complete=self._cluster.ends_complete)
+        ]
 
     def roll_back(self, names: Iterable[str]) -> list[Change]:
         """Return the changes that put the parked manifests back on these hosts."""
@@ -337,7 +341,9 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     def edited_endpoints(self) -> tuple[str, ...]:
         """Return the endpoints of the first API server that lists others than it did originally; empty if none does."""
         states = (self.now(ClientHost(self._run, name)) for name in self.hosts if self.follows_members(name))
-        return next((one.config.urls for one in states if one.original and one.original.urls != one.config.urls), ())
+        return next(
+            (state.config.urls for state in states if state.original and state.original.urls != state.config.urls), ()
+        )
 
     def verifier(self, names: Iterable[str]) -> Verifier:
         """Return the checks of the API servers on those of these hosts that can be queried, and can work."""

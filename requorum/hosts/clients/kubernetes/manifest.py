@@ -29,8 +29,8 @@ def _occurrences(text: str, flag: str) -> list[re.Match[str]]:
 
 def flag_value(text: str, flag: str, default: str = "") -> str:
     """Return the value of a flag. The last occurrence counts."""
-    found = _occurrences(text, flag)
-    return found[-1][1] if found else default
+    matches = _occurrences(text, flag)
+    return matches[-1][1] if matches else default
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,9 @@ class ApiManifest:
     @property
     def overrides(self) -> tuple[str, ...]:
         """The entries of `--etcd-servers-overrides`, each as GROUP/RESOURCE#URLS. They are never edited."""
-        return tuple(one for found in _occurrences(self.text, f"{SERVERS}-overrides") for one in found[1].split(","))
+        return tuple(
+            override for match in _occurrences(self.text, f"{SERVERS}-overrides") for override in match[1].split(",")
+        )
 
     @property
     def uneditable(self) -> str:
@@ -103,6 +105,6 @@ class ApiManifest:
 
 def parse(text: str) -> ApiManifest | None:
     """Parse kube-apiserver.yaml; return None if it has no `--etcd-servers`."""
-    found = _occurrences(text, SERVERS)
-    urls = tuple(dict.fromkeys(url for one in found for url in one[1].split(",") if url))
-    return ApiManifest(text, urls, tuple(one.span(1) for one in found)) if urls else None
+    matches = _occurrences(text, SERVERS)
+    urls = tuple(dict.fromkeys(url for match in matches for url in match[1].split(",") if url))
+    return ApiManifest(text, urls, tuple(match.span(1) for match in matches)) if urls else None

@@ -63,8 +63,8 @@ def start(facts: AnyFacts, edits: list[Change]) -> list[Change]:
     A process whose manifest is parked has outlived an interrupted stop, and is ended first.
     """
     state = control_plane_of(facts)
-    parked = tuple(one for one in state.components if one in state.pending_restarts or (edits and one == API))
-    outlived = tuple(one for one in state.pending_restarts if one in state.running and one not in state.active)
+    parked = tuple(name for name in state.components if name in state.pending_restarts or (edits and name == API))
+    outlived = tuple(name for name in state.pending_restarts if name in state.running and name not in state.active)
     changes: list[Change] = [StopComponents(facts.name, outlived)] if outlived else []
     changes += [*edits, RestoreManifests(facts.name, parked)] if parked else []
     if parked or set(state.components) - set(state.running):
@@ -76,7 +76,7 @@ def start(facts: AnyFacts, edits: list[Change]) -> list[Change]:
 
 def release_leases(facts: AnyFacts) -> list[Change]:
     state = control_plane_of(facts)
-    elected = tuple(one for one in state.components if one in CONTROLLERS)
+    elected = tuple(component for component in state.components if component in CONTROLLERS)
     return [ReleaseLeases(facts.name, elected, state.config.address, state.config.port)] if elected else []
 
 

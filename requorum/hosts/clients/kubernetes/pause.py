@@ -65,16 +65,18 @@ def wait_for_leader(pause: Pause, run: Run) -> list[Problem] | None:
 def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:
     """Decide where to stop the controller manager. An approved plan decides whether to. Raises RemoteError."""
     states = {
-        name: one for name, facts in run.all_reached.items() if (one := ControlPlaneHost.of(facts)) and one.in_use
+        name: state for name, facts in run.all_reached.items() if (state := ControlPlaneHost.of(facts)) and state.in_use
     }
     # A host whose API server is parked too waits for its member to rejoin, and stays as it is.
     states = {
-        name: one for name, one in states.items() if MANAGER in one.components and API not in one.pending_restarts
+        name: state
+        for name, state in states.items()
+        if MANAGER in state.components and API not in state.pending_restarts
     }
     # Restarting the kubelet would start a member that is down, perhaps without its data.
     down = {name for name, facts in run.reached.items() if facts.advisor.is_run_by_kubelet and not facts.api.is_healthy}
-    states = {name: one for name, one in states.items() if name not in down or MANAGER in one.pending_restarts}
-    is_pending = any(MANAGER in one.pending_restarts for one in states.values())
+    states = {name: state for name, state in states.items() if name not in down or MANAGER in state.pending_restarts}
+    is_pending = any(MANAGER in state.pending_restarts for state in states.values())
     is_approved = any(manifest_path(MANAGER) in line for line in run.approved_changes)
     if states and (is_pending or (is_approved if run.approved_plan else is_needed)):
         return Pause(tuple(states), is_pending, _describe_others(run, member, states) if is_needed else "")
@@ -93,7 +95,7 @@ def _describe_others(run: Run, member: str, states: dict[str, ControlPlaneHost])
     if unreachable := [name for name in dict.fromkeys(candidates) if name not in run.all_reached]:
         reason = f"The controller manager cannot be stopped on an unreachable host: {', '.join(unreachable)}."
         return _RISK.format(reason=reason, remedy="make every control plane host reachable")
-    if copies := [f"{name}:{path}" for name, one in states.items() for path in one.copies]:
+    if copies := [f"{name}:{path}" for name, state in states.items() for path in state.copies]:
         reason = f"The kubelet also runs the pod in {', '.join(copies)}."
         return _RISK.format(reason=reason, remedy="move that file out of the kubelet's directory")
     prefix = f"{next(iter(states.values())).config.prefix}/masterleases/".encode()

@@ -100,7 +100,7 @@ class Verifier:
         stored: dict[str, dict[str, Listing]] = {}
         try:
             for prefix in {self._hosts[name].config.prefix for name in self._pending("objects")}:
-                stored[prefix] = self._stored(prefix, [(one, 0) for one in RESOURCES])
+                stored[prefix] = self._stored(prefix, [(resource, 0) for resource in RESOURCES])
         except _QueryError as error:
             summary = f"The keys in etcd cannot be listed: {error}"
             return [Problem("kubernetes-cache-differs", self._member, summary, "Check etcd's health, then rerun.")]
@@ -132,21 +132,27 @@ class Verifier:
 
     def _electing(self, wanted: Sequence[str]) -> dict[str, list[str]]:
         """Return, by host, the components whose lease is read there: on the first host that has the component."""
-        found: dict[str, list[str]] = {}
+        components_by_host: dict[str, list[str]] = {}
         for component in wanted:
             if name := next((name for name, state in self._hosts.items() if component in state.components), ""):
-                found.setdefault(name, []).append(component)
-        return found
+                components_by_host.setdefault(name, []).append(component)
+        return components_by_host
 
     def _compare(self, name: str, stored: Mapping[str, Listing]) -> list[Problem]:
         """Compare one cache with etcd. `stored` was read first, so a cache that is not newer must have the same objects."""
         config = self._hosts[name].config
         elsewhere = {entry.partition("#")[0].rpartition("/")[2] for entry in config.overrides}
-        resources = [one for one in RESOURCES if one.name not in elsewhere]
+        resources = [resource for resource in RESOURCES if resource.name not in elsewhere]
         try:
             cached = self._ask(name, objects.cached_command(resources), objects.parse, _LIST_SECONDS)
-            differing = [one for one in resources if not cached[one.name].has_same_objects(stored[one.name])]
-            newer = [(one, at) for one in differing if (at := cached[one.name].revision) > stored[one.name].revision]
+            differing = [
+                resource for resource in resources if not cached[resource.name].has_same_objects(stored[resource.name])
+            ]
+            newer = [
+                (resource, at)
+                for resource in differing
+                if (at := cached[resource.name].revision) > stored[resource.name].revision
+            ]
             stored = {**stored, **(self._stored(config.prefix, newer) if newer else {})}
         except _QueryError as error:
             summary = f"The API server's watch cache cannot be compared with etcd: {error}"
@@ -154,10 +160,10 @@ class Verifier:
                 summary = "The API server's watch cache is ahead of etcd. It contains writes that etcd has lost."
             return [Problem("kubernetes-cache-differs", name, summary, _RESTART)]
         differences = [
-            f"{one.name}: {held.count} in the cache at revision {held.revision}, {etcd.count} in etcd at "
+            f"{resource.name}: {held.count} in the cache at revision {held.revision}, {etcd.count} in etcd at "
             f"{etcd.revision}{', with other names or versions' if held.count == etcd.count else ''}"
-            for one in differing
-            if not (held := cached[one.name]).has_same_objects(etcd := stored[one.name])
+            for resource in differing
+            if not (held := cached[resource.name]).has_same_objects(etcd := stored[resource.name])
         ]
         summary = "\n".join(["The API server's watch cache differs from etcd.", *differences])
         return [Problem("kubernetes-cache-differs", name, summary, _RESTART)] if differences else []
@@ -186,9 +192,9 @@ class Verifier:
 
     def _check_each(self, kind: str, check: Callable[[str], list[Problem]]) -> list[Problem]:
         """Run a check on the hosts that have not passed it yet."""
-        found = read_each(self._pending(kind), check)
-        self._passed |= {(kind, name) for name, problems in found.items() if not problems}
-        return [problem for problems in found.values() for problem in problems]
+        problems_by_host = read_each(self._pending(kind), check)
+        self._passed |= {(kind, name) for name, problems in problems_by_host.items() if not problems}
+        return [problem for problems in problems_by_host.values() for problem in problems]
 
     def _ask(self, name: str, script: str, parse: Callable[[str], Parsed], seconds: float = 60) -> Parsed:
         config = self._hosts[name].config

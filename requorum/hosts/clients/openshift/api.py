@@ -68,8 +68,8 @@ LIST = f"here get --raw '{_SERVICES}?resourceVersion=0' < /dev/null"
 def parse_list(output: str) -> dict[str, int]:
     """Return the resourceVersion of each Service in the output of LIST, by name. Raises ValueError."""
     try:
-        found = [item["metadata"] for item in json.loads(output)["items"]]
-        return {str(one["name"]): int(one["resourceVersion"]) for one in found}
+        services = [item["metadata"] for item in json.loads(output)["items"]]
+        return {str(service["name"]): int(service["resourceVersion"]) for service in services}
     except (KeyError, TypeError, ValueError) as error:
         raise ValueError(
             f"expected a list of Services in JSON, found something else ({type(error).__name__})"

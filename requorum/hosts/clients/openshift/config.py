@@ -85,11 +85,11 @@ class MasterConfig:
     @property
     def urls(self) -> tuple[str, ...]:
         """Every endpoint in any of the lists, without duplicates."""
-        return tuple(dict.fromkeys(url for found in self.lists for url in found.urls))
+        return tuple(dict.fromkeys(url for url_list in self.lists for url in url_list.urls))
 
     def line_of(self, url: str) -> int:
         """Return the first line on which a URL is written. Raises StopIteration if it is not listed."""
-        at = next(item.start for found in self.lists for item in found.items if url in item.urls)
+        at = next(item.start for url_list in self.lists for item in url_list.items if url in item.urls)
         return line_at(self.text, at)
 
     def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:
@@ -99,13 +99,13 @@ class MasterConfig:
         parsing the result gives anything else, since some YAML styles cannot be edited.
         """
         text, wanted = self.text, dict[str, tuple[str, ...]]()
-        for found in sorted(self.lists, key=lambda one: one.items[0].start, reverse=True):
-            kept = [url for url in found.urls if keep(url)]
+        for url_list in sorted(self.lists, key=lambda url_list: url_list.items[0].start, reverse=True):
+            kept = [url for url in url_list.urls if keep(url)]
             new = added(kept)
             if not kept and not new:
-                raise MasterConfigError(f"{PATH}: {found.field} would have no endpoints")
-            wanted[found.field] = (*kept, *new)
-            text = _with_list(text, found, keep, new)
+                raise MasterConfigError(f"{PATH}: {url_list.field} would have no endpoints")
+            wanted[url_list.field] = (*kept, *new)
+            text = _with_list(text, url_list, keep, new)
         if text != self.text:
             self._verify(text, wanted)
         return text
@@ -113,12 +113,14 @@ class MasterConfig:
     def _verify(self, text: str, wanted: Mapping[str, tuple[str, ...]]) -> None:
         """Raise MasterConfigError unless an edited text has the wanted URLs and is otherwise unchanged."""
         try:
-            content = {one.field: one.urls for one in parse(text, verifying=True).lists}
+            content = {url_list.field: url_list.urls for url_list in parse(text, verifying=True).lists}
             rest_unchanged = _content_without(text, wanted) == _content_without(self.text, wanted)
         except (MasterConfigError, yaml.YAMLError):
             # This includes text that only libyaml rejects.
             content, rest_unchanged = {}, False
-        wrong = next((one for one in self.lists if content.get(one.field) != wanted[one.field]), None)
+        wrong = next(
+            (url_list for url_list in self.lists if content.get(url_list.field) != wanted[url_list.field]), None
+        )
         if wrong or not rest_unchanged:
             faulty = wrong or self.lists[0]
             expected = f"each URL of {faulty.field} after its own dash, or all in brackets without comments"
@@ -131,11 +133,14 @@ class MasterConfig:
         It tries removing each URL and keeping only that URL, both with and without adding a new one.
         """
         trials = product(self.urls, (False, True), ((), (_TRIAL_URL,)))
-        tried = (self._try_edit({one for one in self.urls if (one == url) == alone}, new) for url, alone, new in trials)
+        tried = (
+            self._try_edit({listed for listed in self.urls if (listed == url) == alone}, new)
+            for url, alone, new in trials
+        )
         return next(filter(None, tried), "")
 
     def _try_edit(self, kept: Collection[str], new: Sequence[str]) -> str:
-        if not new and any(set(kept).isdisjoint(found.urls) for found in self.lists):
+        if not new and any(set(kept).isdisjoint(url_list.urls) for url_list in self.lists):
             return ""  # the list would be empty
         try:
             self.edited(kept.__contains__, lambda _: new)
@@ -154,7 +159,7 @@ def _content_without(text: str, fields: Collection[str]) -> object:
                 for key, value in node.value
             ]
         if isinstance(node, yaml.SequenceNode):
-            return [content(one, "[]") for one in node.value]
+            return [content(child, "[]") for child in node.value]
         return node.tag, node.value
 
     return content(_composed(text, True), "")
@@ -166,56 +171,56 @@ def _composed(text: str, verifying: bool) -> yaml.Node | None:
     return compose_config(text, _LOADERS[verifying])
 
 
-def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Sequence[str]) -> str:
+def _with_list(text: str, url_list: UrlList, keep: Callable[[str], bool], added: Sequence[str]) -> str:
     """Edit one list. It goes backwards, so that the positions of the remaining items stay valid."""
-    last = found.items[-1]
-    kept_before = [any(map(keep, item.urls)) for item in found.items]
-    joined = len(found.items) == 1 and len(last.urls) > 1
-    for number in reversed(range(len(found.items))):
-        item = found.items[number]
+    last = url_list.items[-1]
+    kept_before = [any(map(keep, item.urls)) for item in url_list.items]
+    joined = len(url_list.items) == 1 and len(last.urls) > 1
+    for number in reversed(range(len(url_list.items))):
+        item = url_list.items[number]
         urls = [url for url in item.urls if keep(url)]
         if item is last and joined:
             urls += added
         elif item is last and added:
-            text = _with_items(text, found, added)
+            text = _with_items(text, url_list, added)
         if urls == list(item.urls):
             continue
         if urls:
             text = text[: item.start] + item.quote + ",".join(urls) + item.quote + text[item.end :]
-        elif found.flow:
-            text = _without_flow_item(text, found, number, any(kept_before[:number]), bool(added))
+        elif url_list.flow:
+            text = _without_flow_item(text, url_list, number, any(kept_before[:number]), bool(added))
         else:
             start, end = _line_span(text, item.start)
             text = text[:start] + text[end:]
     return text
 
 
-def _with_items(text: str, found: UrlList, added: Sequence[str]) -> str:
+def _with_items(text: str, url_list: UrlList, added: Sequence[str]) -> str:
     """Append items in the style of the last one."""
-    last = found.items[-1]
+    last = url_list.items[-1]
     written = [f"{last.quote}{url}{last.quote}" for url in added]
-    if found.flow:
-        return text[: last.end] + "".join(f", {one}" for one in written) + text[last.end :]
+    if url_list.flow:
+        return text[: last.end] + "".join(f", {quoted}" for quoted in written) + text[last.end :]
     start, end = _line_span(text, last.start)
     lead = text[start : last.start]
     ending = text[start:end][len(text[start:end].rstrip(_BREAKS)) :] or "\n"
     before = text[:end] if text[:end].endswith(("\n", "\r")) else text[:end] + ending
-    return before + "".join(f"{lead}{one}{ending}" for one in written) + text[end:]
+    return before + "".join(f"{lead}{quoted}{ending}" for quoted in written) + text[end:]
 
 
-def _without_flow_item(text: str, found: UrlList, number: int, kept_before: bool, added: bool) -> str:
+def _without_flow_item(text: str, url_list: UrlList, number: int, kept_before: bool, added: bool) -> str:
     """Remove an item from a list in brackets, with the comma before it or, if no earlier item remains, the one after it."""
-    item = found.items[number]
+    item = url_list.items[number]
     if kept_before:
-        return text[: found.items[number - 1].end] + text[item.end :]
-    last = number + 1 == len(found.items)
+        return text[: url_list.items[number - 1].end] + text[item.end :]
+    last = number + 1 == len(url_list.items)
     comma = re.match(r"\s*,\s*", text[item.end :]) if not last or added else None
     return text[: item.start] + text[item.end + (comma.end() if comma else 0) :]
 
 
 def _line_span(text: str, at: int) -> tuple[int, int]:
     """Return the offsets at which the line containing `at` and the next line begin."""
-    start = max(text.rfind(one, 0, at) for one in _BREAKS) + 1
+    start = max(text.rfind(line_break, 0, at) for line_break in _BREAKS) + 1
     ends = re.compile(r"\r\n|\r|\n").search(text, at)
     return start, ends.end() if ends else len(text)
 
@@ -228,8 +233,8 @@ def parse(text: str, *, verifying: bool = False) -> MasterConfig:
     try:
         root = _composed(text, verifying)
     except NO_YAML as error:
-        line, found = locate_error(text, error)
-        raise _error(line, "YAML", found) from None
+        line, fault = locate_error(text, error)
+        raise _error(line, "YAML", fault) from None
     if not isinstance(root, yaml.MappingNode):
         raise _error(1, "a mapping with etcdClientInfo", "something else")
     lists = [_url_list(root, URLS), *(_url_list(root, field) for field in SERVERS)]
@@ -243,7 +248,7 @@ def parse(text: str, *, verifying: bool = False) -> MasterConfig:
     if not port.isdigit():
         raise _error(line_of(bound), f"a port at the end of {_ADDRESS}", repr(redact_value(address)))
     prefix = (text_of(_node(root, _PREFIX)) or "kubernetes.io").strip("/")
-    return MasterConfig(text, tuple(found for found in lists if found), tuple(overrides), int(port), prefix)
+    return MasterConfig(text, tuple(url_list for url_list in lists if url_list), tuple(overrides), int(port), prefix)
 
 
 def _error(line: int, expected: str, found: str) -> MasterConfigError:
@@ -254,12 +259,12 @@ def _node(root: yaml.Node, field: str) -> yaml.Node | None:
     """Return the node of a dotted field, or None. Raises MasterConfigError for a duplicate key or an alias."""
     node: yaml.Node | None = root
     for part in field.split("."):
-        found = [(key, value) for key, value in pairs(node) if text_of(key) == part]
-        if len(found) > 1:
-            raise _error(line_of(found[1][0]), f"{part} once", "it a second time")
-        if found and found[0][1].start_mark.index < found[0][0].end_mark.index:
-            raise _error(line_of(found[0][0]), f"the value of {part} written out", "an alias")
-        node = found[0][1] if found else None
+        matches = [(key, value) for key, value in pairs(node) if text_of(key) == part]
+        if len(matches) > 1:
+            raise _error(line_of(matches[1][0]), f"{part} once", "it a second time")
+        if matches and matches[0][1].start_mark.index < matches[0][0].end_mark.index:
+            raise _error(line_of(matches[0][0]), f"the value of {part} written out", "an alias")
+        node = matches[0][1] if matches else None
     return node
 
 

@@ -100,7 +100,7 @@ class Master(ClientState):
     role: ClassVar[str] = "masters"
     path: ClassVar[str] = master_config.PATH
     original_path: ClassVar[str] = ORIGINAL
-    restart_files: ClassVar[Mapping[str, str]] = {one: pending_path(one) for one in COMPONENTS}
+    restart_files: ClassVar[Mapping[str, str]] = {component: pending_path(component) for component in COMPONENTS}
     needs_names_in_certificate: ClassVar[bool] = True
     parse_config = staticmethod(master_config.parse)
 
@@ -134,7 +134,7 @@ class Master(ClientState):
         return "the API server" if process == "api" else "the controllers"
 
     def restart_command(self, component: Component) -> str:
-        unit = next((one for one in self.units if one.endswith(f"-master-{component}.service")), "")
+        unit = next((unit for unit in self.units if unit.endswith(f"-master-{component}.service")), "")
         return f"systemctl restart {unit}" if unit else f"{_SCRIPT} {component}"
 
     def own_names(self, facts: AnyFacts) -> tuple[str, ...]:
@@ -145,7 +145,7 @@ class Master(ClientState):
         """Return the first of `own_names` that is in the API server's certificate; empty if none is."""
         if not self.serving:
             return facts.machine.hostname
-        return next((one for one in self.own_names(facts) if matches_name(one, self.serving)), "")
+        return next((name for name in self.own_names(facts) if matches_name(name, self.serving)), "")
 
     def server_url(self, facts: AnyFacts) -> str:
         """Return the URL of this master's own API server, for oc on the same host."""
@@ -187,7 +187,7 @@ def parse(output: str, known: Master | None = None) -> Master:
         known or _parse_static(config, lines),
         config=config,
         original=master_config.parse(original) if original else None,
-        pending_restarts=tuple(one for one in COMPONENTS if one in pending),
+        pending_restarts=tuple(component for component in COMPONENTS if component in pending),
         began=tuple(value for kind, _, value in lines if kind == "began"),
     )
 
@@ -209,7 +209,7 @@ def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -
         no_proxy=tuple(name.strip() for name in no_proxy if name.strip()),
         missing=tuple(missing),
         serving=names,
-        addresses=tuple(one for kind, _, rest in lines if kind == "addresses" for one in rest.split()),
+        addresses=tuple(address for kind, _, rest in lines if kind == "addresses" for address in rest.split()),
         units=tuple(rest for kind, _, rest in lines if kind == "unit"),
         moved=tuple(rest for kind, _, rest in lines if kind == "moved"),
         expired=describe_expired(((path, pem) for _, pem, path in certificates), now),

@@ -160,10 +160,10 @@ class Masters(ClientFixture[Master]):
         Otherwise the API server is of no use anyway, and recovering etcd comes first. That includes a master that was
         unreachable at the forced start and is back.
         """
-        found = self._cluster.diagnosis
+        diagnosis = self._cluster.diagnosis
         if self._run.assumed is not None:  # the cluster is healthy
             return True
-        if found.down or found.verdict not in (Verdict.DEGRADED, Verdict.UNFINISHED):
+        if diagnosis.down or diagnosis.verdict not in (Verdict.DEGRADED, Verdict.UNFINISHED):
             return False
         forced = any(facts.own_marker and facts.forced_by_marker for facts in self._cluster.reached)
         return not (forced or self.surveyed(name).pending_restarts or ClientHost(self._run, name).was_unreachable)
@@ -187,7 +187,7 @@ class Masters(ClientFixture[Master]):
                 for expired in master.expired
             ]
         leaving = {host for host in self._run.inventory.host_names if host not in self.remaining}
-        if listed := [one for one in master.no_proxy if known.get(one.lower()) in leaving]:
+        if listed := [name for name in master.no_proxy if known.get(name.lower()) in leaving]:
             notes.append(
                 f"NO_PROXY in {' or '.join(ENVIRONMENT)} lists {', '.join(listed)}. This is harmless, and is not edited."
             )
@@ -206,7 +206,7 @@ class Masters(ClientFixture[Master]):
         """Return the masters before this one, in inventory order, on which a component's restart is still pending."""
         names = self._run.hosts(Master.role)
         before = [ClientHost(self._run, name) for name in names[: names.index(client.name)]]
-        return [one.name for one in before if component in self.now(one).pending_restarts]
+        return [master.name for master in before if component in self.now(master).pending_restarts]
 
     def check_restart_order(self, client: ClientHost, component: Component) -> list[Problem]:
         """Return a problem for each earlier master on which a component has not been restarted and verified yet."""
@@ -215,7 +215,11 @@ class Masters(ClientFixture[Master]):
     def check_restarted(self, client: ClientHost, *components: Component) -> list[Problem]:
         """Return a problem for each of these components (by default, all) whose restart is pending on a master."""
         pending = self.now(client).pending_restarts
-        return [self._not_restarted(client.name, one) for one in components or COMPONENTS if one in pending]
+        return [
+            self._not_restarted(client.name, component)
+            for component in components or COMPONENTS
+            if component in pending
+        ]
 
     def _not_restarted(self, name: str, component: Component) -> Problem:
         summary = f"The restart of {self.surveyed(name).describe_process(component)} has not been verified."

@@ -47,15 +47,15 @@ class OpenShiftPlatform(Platform[Run]):
         """Raise UnexpectedOutputError if master-config.yaml could not be read."""
         if output.exit == 0:
             return
-        found = output.stderr.strip()
+        failure = output.stderr.strip()
         advice = "If this host is not a master, remove it from `masters` in the inventory."
         if output.exit in TIMEOUT_EXITS:
-            found = f"no complete output in time; {found}"
+            failure = f"no complete output in time; {failure}"
             advice = "Check whether the host is overloaded, then run the same command again."
-        if "Permission denied" in found:
+        if "Permission denied" in failure:
             advice = NEEDS_ROOT
         raise UnexpectedOutputError(
-            host, expected="the configuration of an OpenShift master", found=found, advice=advice
+            host, expected="the configuration of an OpenShift master", found=failure, advice=advice
         )
 
     def may_have_api_server(self, output: Output) -> bool:
@@ -105,9 +105,14 @@ def _masters_of(run: Run) -> Masters | None:
 
 def _masters_to_change(run: Run) -> tuple[str, ...]:
     """Return all masters if the member list changes; otherwise those on which an earlier run has left work pending."""
-    names, found = run.hosts(Master.role), run.current_diagnosis
-    listed = run.reached[found.survivor].api.members if found.survivor in run.reached else None
-    if found.verdict in (Verdict.LOST, Verdict.RESTORE) or found.joiners or found.removals or listed is None:
+    names, diagnosis = run.hosts(Master.role), run.current_diagnosis
+    listed = run.reached[diagnosis.survivor].api.members if diagnosis.survivor in run.reached else None
+    if (
+        diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE)
+        or diagnosis.joiners
+        or diagnosis.removals
+        or listed is None
+    ):
         return names
     known = host_addresses(run.inventory, run.survey)
     wanted = hosts_of(listed.members, known)

@@ -53,15 +53,15 @@ def add_patroni(run: Run) -> HostDiagnosis:
 
 
 def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]:
-    found = run.current_diagnosis
+    diagnosis = run.current_diagnosis
     if not _may_serve_old_keys(run):
         return (), []
-    facts = run.reached[found.survivor]
+    facts = run.reached[diagnosis.survivor]
     is_accepted = run.inventory.consent.allows(LossKind.FAILOVER)
-    if is_accepted and found.verdict is Verdict.LOST and not run.inventory.etcd.keep_tail:
+    if is_accepted and diagnosis.verdict is Verdict.LOST and not run.inventory.etcd.keep_tail:
         return (), []  # the last resort if no sandbox works on this data
     try:
-        if found.verdict is Verdict.RESTORE and (snapshot := found.snapshot):
+        if diagnosis.verdict is Verdict.RESTORE and (snapshot := diagnosis.snapshot):
             clusters = snapshot.patroni
             db = read_local(snapshot.local_path, read_db()) if clusters and snapshot.local_path else None
         else:
@@ -71,21 +71,21 @@ def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]
         obstacle = f"The data cannot be read: {error}."
     if obstacle:
         return (), [] if is_accepted else [cannot_remove(facts.name, obstacle)]
-    may_show_old_keys = any(one.processes for one in run.reached.values())
+    may_show_old_keys = any(host.processes for host in run.reached.values())
     return _elections(run).check(clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
 
 
 def _may_serve_old_keys(run: Run) -> bool:
     """Return whether the run will start etcd on data that may lack writes, and that clients are not already using."""
-    found, reached = run.current_diagnosis, list(run.reached.values())
-    is_lossless = found.bump is None or found.bump.reason is Reason.NOTHING_LOST
-    if is_lossless or found.rollback or not found.acts or found.survivor not in run.reached:
+    diagnosis, reached = run.current_diagnosis, list(run.reached.values())
+    is_lossless = diagnosis.bump is None or diagnosis.bump.reason is Reason.NOTHING_LOST
+    if is_lossless or diagnosis.rollback or not diagnosis.acts or diagnosis.survivor not in run.reached:
         return False
-    if found.verdict is Verdict.RESTORE:
-        is_fenced = set(found.members) <= set(found.others)
-        return found.snapshot is not None and is_fenced and not has_restore_started(reached)
-    is_current = run.reached[found.survivor].api.is_healthy or unfinished_join_rollback(reached) is not None
-    return found.verdict is Verdict.LOST and not is_current
+    if diagnosis.verdict is Verdict.RESTORE:
+        is_fenced = set(diagnosis.members) <= set(diagnosis.others)
+        return diagnosis.snapshot is not None and is_fenced and not has_restore_started(reached)
+    is_current = run.reached[diagnosis.survivor].api.is_healthy or unfinished_join_rollback(reached) is not None
+    return diagnosis.verdict is Verdict.LOST and not is_current
 
 
 def _read_clusters(remote: Remote, facts: HostFacts) -> tuple[PatroniCluster, ...]:
@@ -104,7 +104,7 @@ def _read_clusters(remote: Remote, facts: HostFacts) -> tuple[PatroniCluster, ..
         LogReader(None).read(
             segments, lambda index, _, kind, body: None if kind else finder.add_entry(body, is_applied=index <= applied)
         )
-    return tuple(one for one in finder.clusters if facts.enables_v2 or not one.is_v2)
+    return tuple(cluster for cluster in finder.clusters if facts.enables_v2 or not cluster.is_v2)
 
 
 def _describe_obstacle(facts: HostFacts, db: Db | None) -> str:
@@ -138,8 +138,8 @@ class PatroniKeys:
         self._cluster, self._run, self._clusters = cluster, cluster.run, cluster.diagnosis.patroni
         self._is_restore = cluster.diagnosis.verdict is Verdict.RESTORE
         self._added_terms = 0 if self._is_restore else TERM_MARGIN
-        self._keys = tuple(key for one in self._clusters if not one.is_v2 for key in one.stale_keys)
-        self._v2_keys = tuple(key for one in self._clusters if one.is_v2 for key in one.stale_keys)
+        self._keys = tuple(key for patroni in self._clusters if not patroni.is_v2 for key in patroni.stale_keys)
+        self._v2_keys = tuple(key for patroni in self._clusters if patroni.is_v2 for key in patroni.stale_keys)
         self._since = time.monotonic()
 
     def removal(self, etcd: EtcdMember) -> list[Change]:
