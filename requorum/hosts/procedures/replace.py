@@ -41,9 +41,8 @@ class ReplaceMembers(Repair):
 
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Record each replacement under its member ID, which the new member will not have."""
-        must_start = diagnosis.verdict in (Verdict.LOST, Verdict.RESTARTABLE) and diagnosis.survivor in self._alarmed(
-            diagnosis
-        )
+        is_down = diagnosis.verdict in (Verdict.LOST, Verdict.RESTARTABLE)
+        must_start = is_down and diagnosis.survivor in self._alarmed(diagnosis)
         if must_start and not (bundle.ROOT / "runbook" / _ALARM_STEPS).is_file():
             summary = f"Its database has the CORRUPT alarm. This runbook lacks {_ALARM_STEPS}, which disarms it."
             diagnosis = diagnosis.refused(
@@ -54,9 +53,8 @@ class ReplaceMembers(Repair):
         if not self.may_begin:
             return super().diagnose(diagnosis)
         begun = self._pending() or RepairWork(self.name, ())
-        hosts = {*begun.hosts, *(replacement.host for replacement in diagnosis.replaced)} or set(
-            self._alarmed(diagnosis)
-        )
+        replaced_hosts = [replacement.host for replacement in diagnosis.replaced]
+        hosts = {*begun.hosts, *replaced_hosts} or set(self._alarmed(diagnosis))
         if not hosts:
             return diagnosis
         details = dict(begun.details) | {

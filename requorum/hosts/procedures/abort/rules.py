@@ -83,9 +83,8 @@ def plan_rollback(
         *_check_empty_hosts_stopped(reached, kept),
         *duplicate_machines(clients, reached, inventory.all_names),
     ]
-    for marker in sorted(
-        {replace(marker, found=None) for marker in markers.values()}, key=lambda marker: marker.recovery
-    ):
+    distinct_markers = {replace(marker, found=None) for marker in markers.values()}
+    for marker in sorted(distinct_markers, key=lambda marker: marker.recovery):
         doubts = check_membership(marker, inventory, survey)
         if doubts and _can_ignore(doubts, marker, reached):
             left.append(

@@ -61,9 +61,9 @@ def survey_hosts(
             return error
 
     outcomes = list(pool.map(read, remotes))
-    return [facts for facts in outcomes if isinstance(facts, HostFacts)], [
-        error for error in outcomes if isinstance(error, RemoteError)
-    ]
+    reached = [outcome for outcome in outcomes if isinstance(outcome, HostFacts)]
+    errors = [outcome for outcome in outcomes if isinstance(outcome, RemoteError)]
+    return reached, errors
 
 
 def compare_with_backups(run: Run) -> tuple[list[Problem], str]:

@@ -211,9 +211,8 @@ def _weigh_losses(
         "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
         command(invocation.command("abort" if is_begun else "recovery", restore="")),
     )
-    is_hidden = any(
-        facts.machine.data_hidden and losses_by_host[facts.name] for facts in holders
-    )  # That data may be intact.
+    # Hidden data may be intact.
+    is_hidden = any(facts.machine.data_hidden and losses_by_host[facts.name] for facts in holders)
     recommended = Decisions() if is_hidden else accept
     problem = Problem("restore-would-lose-data", "", summary, remedy, recommended, Evidence.OPERATOR_REQUEST)
     problem = problem.offering(accept, f"To give it up, {rerun_with(accept)}. The data is then moved aside.")

@@ -36,9 +36,8 @@ def has_member_files(facts: HostFacts) -> bool:
 
 def needs_salvage(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]) -> bool:
     """Return whether no member can start, although some still have files."""
-    return any(problem.code == _NO_USABLE_DATA for problem in diagnosis.problems) and any(
-        map(has_member_files, reached)
-    )
+    lacks_usable_data = any(problem.code == _NO_USABLE_DATA for problem in diagnosis.problems)
+    return lacks_usable_data and any(map(has_member_files, reached))
 
 
 def is_chosen(diagnosis: HostDiagnosis, inventory: Inventory) -> bool:
