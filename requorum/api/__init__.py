@@ -221,7 +221,7 @@ def check_restored_host(
 ) -> list[Problem]:
     """Return why a host cannot start from the run's snapshot. The last two arguments are those of `check_joinable`."""
     snapshot = cluster.diagnosis.snapshot
-    members = [one for one in cluster.reached if one.name in cluster.diagnosis.members]
+    members = [host for host in cluster.reached if host.name in cluster.diagnosis.members]
     if snapshot is None:
         raise MissingFactError("control node", "a snapshot to restore", "none")
     return check_restorable(facts, members, cluster.survivor.surveyed, snapshot, certificate_problems, made=made)
