@@ -34,7 +34,9 @@ def decode(kind: type[Value], data: object, *, strict: bool = True) -> Value:
 def _fields(kind: Any) -> list[tuple[str, Any, bool]]:
     """Return the name and type of each field, and whether it is required."""
     hints = get_type_hints(kind)
-    return [(one.name, hints[one.name], one.default is MISSING is one.default_factory) for one in fields(kind)]
+    return [
+        (field.name, hints[field.name], field.default is MISSING is field.default_factory) for field in fields(kind)
+    ]
 
 
 def _decode(kind: Any, value: Any, where: str, strict: bool) -> Any:

@@ -129,7 +129,7 @@ def _sorted(text: str) -> str:
     members = (
         r"""((?:ETCD_INITIAL_CLUSTER=|-initial-cluster(?:=|[ \t]+)|initial-cluster["']?:[ \t]*)["']?)([^\s"';\\]+)"""
     )
-    return re.sub(members, lambda found: found[1] + ",".join(sorted(found[2].split(","))), text)
+    return re.sub(members, lambda match: match[1] + ",".join(sorted(match[2].split(","))), text)
 
 
 def _mark_earlier(rows: list[Row], plan: PlanRecorded, records: Sequence[Record]) -> None:

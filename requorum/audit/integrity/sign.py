@@ -135,8 +135,8 @@ def signed_by(message: bytes, signature: bytes, namespace: str = NAMESPACE) -> s
     if not _is_canonical(signature):
         return ""
     done = _check(["check-novalidate", "-n", namespace], signature, message)
-    found = re.search(rb"SHA256:[A-Za-z0-9+/]{43}", done.stdout)
-    return found[0].decode() if found and not done.returncode else ""
+    match = re.search(rb"SHA256:[A-Za-z0-9+/]{43}", done.stdout)
+    return match[0].decode() if match and not done.returncode else ""
 
 
 def allowed_principal(message: bytes, signature: bytes, allowed_signers: Path, at: datetime | None = None) -> str:

@@ -114,29 +114,29 @@ def verify(directory: Path, *, digest: str = "", allowed_signers: Path | None = 
     """
     if is_backup(directory):
         raise NotARunError(f"{directory} is a backup, so it has no report. To check it, use `requorum verify`.")
-    found = Verification()
+    verification = Verification()
     try:
         is_run = not {JOURNAL, SEAL, SUMMARY}.isdisjoint(os.listdir(directory))
         names = set(seals.walk(directory)) if is_run else set()
         if not names:
             raise NotARunError(_not_a_run(directory, f"it contains no {JOURNAL}"))
         if _is_regular(directory / JOURNAL):
-            found.journal = _read_journal(directory / JOURNAL)
-        if fault := found.journal.fault:
-            found.add("mismatch", JOURNAL, f"fails verification at line {fault.line}: {fault.reason}")
+            verification.journal = _read_journal(directory / JOURNAL)
+        if fault := verification.journal.fault:
+            verification.add("mismatch", JOURNAL, f"fails verification at line {fault.line}: {fault.reason}")
         if SEAL in names:
-            _check_sealed(directory, names, found, allowed_signers)
+            _check_sealed(directory, names, verification, allowed_signers)
         else:
-            _check_unsealed(directory, names, found)
+            _check_unsealed(directory, names, verification)
     except OSError as error:
         raise NotARunError(_not_a_run(error.filename or directory, error.strerror or str(error))) from error
-    found.is_anchored = bool(digest) and digest == found.digest
-    if digest and not found.is_anchored:
+    verification.is_anchored = bool(digest) and digest == verification.digest
+    if digest and not verification.is_anchored:
         if SEAL in names:
-            found.add("mismatch", SEAL, f"its digest is not the given one, {digest}")
+            verification.add("mismatch", SEAL, f"its digest is not the given one, {digest}")
         else:
-            found.add("removed", SEAL, "a digest was given, so there was a seal")
-    return found
+            verification.add("removed", SEAL, "a digest was given, so there was a seal")
+    return verification
 
 
 def is_backup(directory: Path) -> bool:
@@ -188,127 +188,137 @@ def _read_journal(path: Path) -> JournalFacts:
     return facts
 
 
-def _check_sealed(directory: Path, names: set[str], found: Verification, allowed_signers: Path | None) -> None:
+def _check_sealed(directory: Path, names: set[str], verification: Verification, allowed_signers: Path | None) -> None:
     data = _read(directory / SEAL)
-    found.digest = seals.digest_of(data)
+    verification.digest = seals.digest_of(data)
     try:
-        seal = found.seal = seals.parse_seal(data)
+        seal = verification.seal = seals.parse_seal(data)
     except ValueError as error:
-        found.add("changed", SEAL, str(error))
-        _compare(directory, names, found.journal.files, found)
+        verification.add("changed", SEAL, str(error))
+        _compare(directory, names, verification.journal.files, verification)
         return
-    _compare(directory, names, seal.files, found)
-    found.not_covered = [name for name in seal.not_covered if name in names]
+    _compare(directory, names, seal.files, verification)
+    verification.not_covered = [name for name in seal.not_covered if name in names]
     for name in sorted(names - seal.files.keys() - {SEAL, SIGNATURE}):
-        if name.partition("/")[0] not in found.not_covered:
-            found.add("added", name)
-    for name in found.not_covered:
+        if name.partition("/")[0] not in verification.not_covered:
+            verification.add("added", name)
+    for name in verification.not_covered:
         if (directory / name).is_symlink() or not (Path.is_dir if name == ALLURE else Path.is_file)(directory / name):
-            found.add("added", name, "it is not a rendered report")
-    _check_against_journal(seal, found)
+            verification.add("added", name, "it is not a rendered report")
+    _check_against_journal(seal, verification)
     try:
-        _check_signature(directory, data, seal, found, allowed_signers)
+        _check_signature(directory, data, seal, verification, allowed_signers)
     except SigningError as error:
-        found.unchecked.append(f"The signature was not checked. {error}")
+        verification.unchecked.append(f"The signature was not checked. {error}")
 
 
-def _compare(directory: Path, names: set[str], expected: Mapping[str, str], found: Verification) -> None:
+def _compare(directory: Path, names: set[str], expected: Mapping[str, str], verification: Verification) -> None:
     """Compare files with their hashes. Only `names` are opened, so no recorded path can lead outside the directory."""
     for name, recorded in sorted(expected.items()):
         if name not in names:
             if recorded != DIRECTORY:  # its files are listed, and many ways of copying drop empty directories
-                found.add("removed", name)
+                verification.add("removed", name)
             continue
         try:
             actual = seals.describe(directory / name)
         except OSError as error:
-            found.unchecked.append(f"{name} cannot be read: {error.strerror or error}.")
+            verification.unchecked.append(f"{name} cannot be read: {error.strerror or error}.")
             continue
         if actual != recorded:
-            found.add("changed", name, "" if re.fullmatch("[0-9a-f]{64}", actual) else f"it is now a {actual}")
+            verification.add("changed", name, "" if re.fullmatch("[0-9a-f]{64}", actual) else f"it is now a {actual}")
 
 
-def _check_against_journal(seal: Seal, found: Verification) -> None:
-    journal = found.journal
+def _check_against_journal(seal: Seal, verification: Verification) -> None:
+    journal = verification.journal
     if JOURNAL not in seal.files:
-        found.add("mismatch", SEAL, f"it does not list {JOURNAL}")
+        verification.add("mismatch", SEAL, f"it does not list {JOURNAL}")
     if seal.journal_records != journal.records:
-        found.add("mismatch", JOURNAL, f"it has {journal.records} valid records; {SEAL} records {seal.journal_records}")
+        verification.add(
+            "mismatch", JOURNAL, f"it has {journal.records} valid records; {SEAL} records {seal.journal_records}"
+        )
     elif seal.journal_head != journal.hashes[-1]:
-        found.add("mismatch", JOURNAL, f"the hash of its last record is not the one in {SEAL}")
+        verification.add("mismatch", JOURNAL, f"the hash of its last record is not the one in {SEAL}")
     if journal.run and (seal.cluster, seal.run) != (journal.run.cluster, journal.run.run):
-        found.add("mismatch", SEAL, f"it is the seal of run {seal.run} of {seal.cluster}, unlike the journal")
+        verification.add("mismatch", SEAL, f"it is the seal of run {seal.run} of {seal.cluster}, unlike the journal")
     if journal.ended and journal.ended.signer != seal.signer:
         signers = (journal.ended.signer or "no key", seal.signer or "no key")
-        found.add("mismatch", SEAL, "the journal says that it is signed by {}, but it names {}".format(*signers))
+        verification.add("mismatch", SEAL, "the journal says that it is signed by {}, but it names {}".format(*signers))
     for name, recorded in journal.files.items():
         if seal.files.get(name) != recorded:
-            found.add("mismatch", name, f"the journal and {SEAL} do not record the same hash for it")
+            verification.add("mismatch", name, f"the journal and {SEAL} do not record the same hash for it")
 
 
-def _check_signature(directory: Path, data: bytes, seal: Seal, found: Verification, allowed: Path | None) -> None:
+def _check_signature(
+    directory: Path, data: bytes, seal: Seal, verification: Verification, allowed: Path | None
+) -> None:
     is_present = os.path.lexists(directory / SIGNATURE)
     if not seal.signer:
         if is_present:
-            found.add("added", SIGNATURE, "the seal was not signed")
+            verification.add("added", SIGNATURE, "the seal was not signed")
         if allowed:
-            found.add("mismatch", SEAL, "it is unsigned, but --allowed-signers requires a signature")
+            verification.add("mismatch", SEAL, "it is unsigned, but --allowed-signers requires a signature")
         return
     if not is_present:
-        found.add("removed", SIGNATURE, f"the seal was signed by {seal.signer}")
+        verification.add("removed", SIGNATURE, f"the seal was signed by {seal.signer}")
         return
     signature = _read(directory / SIGNATURE)
     signer = signed_by(data, signature)
     if not signer:
-        found.add("mismatch", SIGNATURE, f"it is not a valid signature of {SEAL}; one of the two was changed")
+        verification.add("mismatch", SIGNATURE, f"it is not a valid signature of {SEAL}; one of the two was changed")
     elif signer != seal.signer:
-        found.add("changed", SIGNATURE, f"it was made by {signer}, but the seal was signed by {seal.signer}")
+        verification.add("changed", SIGNATURE, f"it was made by {signer}, but the seal was signed by {seal.signer}")
     else:
-        found.signer = signer
+        verification.signer = signer
         if allowed:
-            found.principal = allowed_principal(data, signature, allowed)
-            if not found.principal and found.journal.last_at:
+            verification.principal = allowed_principal(data, signature, allowed)
+            if not verification.principal and verification.journal.last_at:
                 with suppress(ValueError, OverflowError):  # a time that has no local equivalent
-                    found.principal = allowed_principal(data, signature, allowed, parse_time(found.journal.last_at))
-                found.has_key_expired = bool(found.principal)
-            if not found.principal:
-                found.add("mismatch", SIGNATURE, f"{allowed} does not allow the key {signer} to sign seals")
+                    verification.principal = allowed_principal(
+                        data, signature, allowed, parse_time(verification.journal.last_at)
+                    )
+                verification.has_key_expired = bool(verification.principal)
+            if not verification.principal:
+                verification.add("mismatch", SIGNATURE, f"{allowed} does not allow the key {signer} to sign seals")
 
 
-def _check_unsealed(directory: Path, names: set[str], found: Verification) -> None:
-    journal = found.journal
+def _check_unsealed(directory: Path, names: set[str], verification: Verification) -> None:
+    journal = verification.journal
     if not _is_regular(directory / JOURNAL):
-        found.add(*(("changed", JOURNAL, "it is not a regular file") if JOURNAL in names else ("removed", JOURNAL)))
+        verification.add(
+            *(("changed", JOURNAL, "it is not a regular file") if JOURNAL in names else ("removed", JOURNAL))
+        )
     elif journal.records and not journal.run:
-        found.add("mismatch", JOURNAL, "it has no record of the start of a run")
+        verification.add("mismatch", JOURNAL, "it has no record of the start of a run")
     if SIGNATURE in names:
-        found.add("removed", SEAL, "its signature is still there")
-    _compare(directory, names, journal.files, found)
+        verification.add("removed", SEAL, "its signature is still there")
+    _compare(directory, names, journal.files, verification)
     if SUMMARY in names:
-        _check_summary(_read(directory / SUMMARY), found)
+        _check_summary(_read(directory / SUMMARY), verification)
     # Every report shows the head that it was rendered from.
-    heads = journal.hashes if found.summary_records is None else [journal.hashes[found.summary_records]]
+    heads = journal.hashes if verification.summary_records is None else [journal.hashes[verification.summary_records]]
     for name in (REPORT, f"{ALLURE}/environment.properties"):
         if name in names and {text.decode() for text in _HASH.findall(_read(directory / name))}.isdisjoint(heads):
-            found.add("mismatch", name, "it was not rendered from this journal, or the journal was cut or rewritten")
+            verification.add(
+                "mismatch", name, "it was not rendered from this journal, or the journal was cut or rewritten"
+            )
 
 
-def _check_summary(data: bytes, found: Verification) -> None:
-    journal = found.journal
+def _check_summary(data: bytes, verification: Verification) -> None:
+    journal = verification.journal
     try:
         summary = json.loads(data)
         records, head, code, outcome = (summary[key] for key in ("journal_records", "journal_head", "exit", "class"))
         if type(records) is not int or records < 0:
             raise ValueError
     except (ValueError, KeyError, TypeError, RecursionError):
-        found.add("changed", SUMMARY, "it is not a valid summary")
+        verification.add("changed", SUMMARY, "it is not a valid summary")
         return
     if records > journal.records or (code is not None and records != journal.records):
-        found.add("mismatch", JOURNAL, f"it has {journal.records} valid records; {SUMMARY} records {records}")
+        verification.add("mismatch", JOURNAL, f"it has {journal.records} valid records; {SUMMARY} records {records}")
     elif head != journal.hashes[records]:
-        found.add("mismatch", JOURNAL, f"the hash of record {records} is not the one in {SUMMARY}")
+        verification.add("mismatch", JOURNAL, f"the hash of record {records} is not the one in {SUMMARY}")
     else:
-        found.summary_records = records
+        verification.summary_records = records
         recorded = (journal.ended.exit, journal.ended.result) if journal.ended else (None, "interrupted")
         if records == journal.records and not journal.fault and (code, outcome) != recorded:
-            found.add("mismatch", SUMMARY, "its outcome is not the one in the journal")
+            verification.add("mismatch", SUMMARY, "its outcome is not the one in the journal")

@@ -24,13 +24,17 @@ def describe_finding(finding: Finding) -> str:
     return visible(text).replace("\n", "⟨U+000A⟩")
 
 
-def describe_verification(directory: Path, found: Verification) -> str:
-    return "\n".join([*map(describe_finding, found.findings), describe_rows(rows_of(directory, found))])
+def describe_verification(directory: Path, verification: Verification) -> str:
+    return "\n".join([*map(describe_finding, verification.findings), describe_rows(rows_of(directory, verification))])
 
 
-def rows_of(directory: Path, found: Verification) -> list[tuple[str, str]]:
+def rows_of(directory: Path, verification: Verification) -> list[tuple[str, str]]:
     """Return the labels and texts that follow the findings. The last one is the result."""
-    return [*_facts(found), *_meaning(found), (found.status.name, _HEADLINES[found.status].format(directory=directory))]
+    return [
+        *_facts(verification),
+        *_meaning(verification),
+        (verification.status.name, _HEADLINES[verification.status].format(directory=directory)),
+    ]
 
 
 def describe_rows(rows: Iterable[tuple[str, str]]) -> str:
@@ -46,9 +50,9 @@ def describe_rows(rows: Iterable[tuple[str, str]]) -> str:
     return "\n".join(lines)
 
 
-def _facts(found: Verification) -> Iterator[tuple[str, str]]:
-    journal, seal = found.journal, found.seal
-    yield from (("error", text) for text in found.unchecked)
+def _facts(verification: Verification) -> Iterator[tuple[str, str]]:
+    journal, seal = verification.journal, verification.seal
+    yield from (("error", text) for text in verification.unchecked)
     if run := journal.run:
         outcome = f"{journal.ended.result}, exit {journal.ended.exit}" if journal.ended else "no recorded end"
         yield "run", f"{run.run} of {run.cluster} by {run.operator}: {outcome}"
@@ -57,24 +61,24 @@ def _facts(found: Verification) -> Iterator[tuple[str, str]]:
         files = [name for name, kind in seal.files.items() if kind != DIRECTORY]
         backups = sum(name.startswith("backup/") for name in files)
         yield "files", f"{len(files)} are sealed, {backups} of them in backup/"
-        yield "digest", found.digest
-        if found.signer:
-            yield "signer", f"{found.principal or 'not identified'}, key {found.signer}"
+        yield "digest", verification.digest
+        if verification.signer:
+            yield "signer", f"{verification.principal or 'not identified'}, key {verification.signer}"
         elif not seal.signer:
             yield "signer", f"None: the seal is unsigned. {journal.ended.unsigned if journal.ended else ''}"
-    elif not found.digest:
+    elif not verification.digest:
         yield "files", f"{len(journal.files)} backups and attachments were compared with their hashes in the journal"
-        if found.summary_records is not None:
-            yield "head", f"{SUMMARY} records the same hash for record {found.summary_records}"
-        elif not found.findings:
+        if verification.summary_records is not None:
+            yield "head", f"{SUMMARY} records the same hash for record {verification.summary_records}"
+        elif not verification.findings:
             yield "head", f"There is no {SUMMARY} to compare the end of {JOURNAL} with."
-        yield "seal", f"There is no {SEAL}. {_why_unsealed(found)}"
-    for name in found.not_covered:
+        yield "seal", f"There is no {SEAL}. {_why_unsealed(verification)}"
+    for name in verification.not_covered:
         yield "note", f"{name} is not covered by the seal and was not checked: it did not exist when the run ended."
 
 
-def _why_unsealed(found: Verification) -> str:
-    ended = found.journal.ended
+def _why_unsealed(verification: Verification) -> str:
+    ended = verification.journal.ended
     if ended is None:
         return "The run was killed or is still running, or the seal and the journal's end were removed."
     if ended.signer or ended.unsigned:
@@ -82,33 +86,33 @@ def _why_unsealed(found: Verification) -> str:
     return "The journal is that of a version that wrote no seals."
 
 
-def _meaning(found: Verification) -> Iterator[tuple[str, str]]:
-    if found.status is Status.UNSEALED:
+def _meaning(verification: Verification) -> Iterator[tuple[str, str]]:
+    if verification.status is Status.UNSEALED:
         yield "proves", "Only that these files agree with each other."
         yield "but not", (
             "That the directory is complete or unchanged. Edited reports, added files, and a journal that was cut or "
             "rewritten together with its reports all go unnoticed."
         )  # fmt: skip
-    if found.status is not Status.INTACT:
+    if verification.status is not Status.INTACT:
         return
-    if found.is_anchored:
+    if verification.is_anchored:
         yield "proves", "No sealed file has changed since the given digest was recorded."
-    if found.principal:
-        yield "proves", f"The key of {found.principal} signed exactly these files."
-        if found.has_key_expired:
+    if verification.principal:
+        yield "proves", f"The key of {verification.principal} signed exactly these files."
+        if verification.has_key_expired:
             yield "note", (
-                f"That key is no longer valid. It was valid at {found.journal.last_at[:19]}Z, when the run ended "
+                f"That key is no longer valid. It was valid at {verification.journal.last_at[:19]}Z, when the run ended "
                 "according to its own journal."
             )  # fmt: skip
-        if not found.is_anchored:
+        if not verification.is_anchored:
             yield (
                 "but not",
                 "When it was signed. The holder of that key can seal other files later. --digest rules that out.",
             )
-    elif found.is_anchored:
-        how = "Give --allowed-signers to check whose key it is." if found.signer else "The seal is unsigned."
+    elif verification.is_anchored:
+        how = "Give --allowed-signers to check whose key it is." if verification.signer else "The seal is unsigned."
         yield "but not", f"Who wrote the files. {how}"
-    elif found.signer:
+    elif verification.signer:
         yield "proves", "The key above signed exactly these files."
         yield "but not", (
             "Whose key that is. Anyone who can write here can rewrite the files and sign them with a key of their own. "

@@ -80,7 +80,7 @@ class ChangeLog:
         if not isinstance(record, (ChangeIntended, ChangeEnded)):
             return
         key = record.step, record.host, record.change
-        running = (one for one in self.running if (one.step, one.host, one.change) == key)
+        running = (begun for begun in self.running if (begun.step, begun.host, begun.change) == key)
         change = next(running, None) if isinstance(record, ChangeEnded) else None
         if change is None:  # an intent, or a simulated change, which has only a result
             change = ChangeReport(number, *key, record.shown, at)
@@ -91,6 +91,6 @@ class ChangeLog:
             self.running.append(change)
             return
         change.ended, change.result, change.detail = at, record.result, record.detail
-        self.running = [one for one in self.running if one is not change]
+        self.running = [begun for begun in self.running if begun is not change]
         if record.result != "unknown":
             self._unresolved.pop(key, None)

@@ -291,7 +291,7 @@ def _keys(before: StoreMeasured | None, after: StoreMeasured | None) -> Answer |
 
 def _backups(report: Report, recovery: Recovery) -> Answer | None:
     # A resumed run verifies the earlier backups again, and may fetch them only then.
-    recorded = sorted((backup for run in recovery.runs for backup in run.backups), key=lambda one: bool(one.copy))
+    recorded = sorted((backup for run in recovery.runs for backup in run.backups), key=lambda backup: bool(backup.copy))
     if backups := list({(backup.host, backup.place): backup for backup in recorded}.values()):
         has_earlier = any(backup not in report.backups for backup in backups)
         return _describe_backups(backups, report.terms.backups, has_earlier=has_earlier)

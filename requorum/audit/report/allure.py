@@ -195,9 +195,9 @@ class _Writer:
         result.start = min([stop, *(step.start for step in result.steps)])
         result.stop = max([stop, *(step.stop for step in result.steps)])
         if surveyed:
-            found = "".join(f"{label}: {value}\n" for label, value in surveyed.record.found)
+            description = "".join(f"{label}: {value}\n" for label, value in surveyed.record.found)
             facts = _item("what was found", Status.PASSED, surveyed.at, surveyed.at)
-            facts.attachments.append(self.attachment(0, f"facts of {host}", found))
+            facts.attachments.append(self.attachment(0, f"facts of {host}", description))
             result.steps.insert(0, facts)
         return result
 

@@ -155,8 +155,8 @@ def _cause(output: str) -> str:
 def _version_of(program: str) -> tuple[int, ...]:
     """Return a program's major and minor version, or nothing if it does not run."""
     with suppress(AllureError):
-        if found := re.search(r"^v?(\d+)\.(\d+)", run_tool("", (program, "--version"), None, VERSION_SECONDS), re.M):
-            return int(found[1]), int(found[2])
+        if match := re.search(r"^v?(\d+)\.(\d+)", run_tool("", (program, "--version"), None, VERSION_SECONDS), re.M):
+            return int(match[1]), int(match[2])
     return ()
 
 

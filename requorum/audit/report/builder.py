@@ -98,7 +98,7 @@ class _Step:
     def _add_command(self, entry: Entry, record: records.CommandRan) -> None:
         result = (record.exit, record.milliseconds, record.stdout, record.stderr)
         command = CommandReport(entry.number, entry.at, record.host, record.command, *result)
-        change = next((one for one in reversed(self.log.running) if one.host == record.host), None)
+        change = next((begun for begun in reversed(self.log.running) if begun.host == record.host), None)
         (change.commands if change else self._open_events).append(command)
 
     def _add_test_write(self, entry: Entry, record: records.ProbeWritten) -> None:
@@ -140,8 +140,8 @@ class _Builder:
     def __init__(self, report: Report, planned: Iterable[records.PlannedStep]) -> None:
         self._report = report
         self._steps = {
-            one.step: _Step(StepReport(one.step, one.number, one.title, one.host, one.stage, one.section))
-            for one in planned
+            step.step: _Step(StepReport(step.step, step.number, step.title, step.host, step.stage, step.section))
+            for step in planned
         }
         report.steps = [step.report for step in self._steps.values()]
         self._steps[""] = _Step(StepReport("", 0, "", "", "", "", events=report.survey))  # outside of the steps
@@ -215,7 +215,9 @@ def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Re
     entries = list(entries)
     recorded = [entry.record for entry in entries]
     report = Report(Chain(0, START, line, fault), plan=compare(recorded))
-    builder = _Builder(report, (step for one in recorded if isinstance(one, records.Planned) for step in one.steps))
+    builder = _Builder(
+        report, (step for record in recorded if isinstance(record, records.Planned) for step in record.steps)
+    )
     for entry in entries:
         if (between(report.last, entry.at) or 0.0) > GAP_SECONDS:
             report.gaps.append(Gap(report.chain.records, report.last, entry.at))

@@ -20,28 +20,28 @@ MISMATCH, CANNOT_RENDER = 1, 2
 def report(directory: Path, *, allure: bool = False) -> int:
     """Render the missing reports of a run, and with `allure` its allure.html. Return the exit code."""
     try:
-        found, written = render_missing(directory)
+        verification, written = render_missing(directory)
     except (NotARunError, StillRunningError, RenderError) as error:
         return _fail(str(error))
     except OSError as error:
         return _fail(f"Cannot write {error.filename or directory}: {error.strerror or error}.")
-    journal = found.journal
+    journal = verification.journal
     if journal.fault:
         show(f"The journal FAILS verification at line {journal.fault.line}.")
-    for line in [*map(describe_finding, found.findings), *found.unchecked]:
+    for line in [*map(describe_finding, verification.findings), *verification.unchecked]:
         show(line)
-    if found.findings:
+    if verification.findings:
         done = f"Rendered: {', '.join(written)}. Nothing was replaced." if written else "Nothing was written."
         show(f"{directory} does not match its records. {done}")
         return MISMATCH
-    if found.seal or found.summary_records is not None:
+    if verification.seal or verification.summary_records is not None:
         show(f"The journal is intact: {journal.records} records.")
     else:
         show(f"The journal is intact: {journal.records} records, but nothing shows whether its end was cut off.")
     show(f"Hash of the last record: {journal.hashes[-1]}")
-    if found.summary_records not in (None, journal.records):
-        show(f"The existing reports cover only the first {found.summary_records} records.")
-    if not found.seal:
+    if verification.summary_records not in (None, journal.records):
+        show(f"The existing reports cover only the first {verification.summary_records} records.")
+    if not verification.seal:
         show("The run is not sealed, so later changes to it cannot be ruled out.")
     show(f"Rendered: {', '.join(written)}." if written else "No report was missing.")
     show(str(directory / REPORT))

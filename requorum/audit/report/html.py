@@ -118,7 +118,7 @@ def _finalize(value: object) -> object:
 def _prose(message: str) -> Markup:
     """Escape a message, and show its commands and names as code."""
     escaped = str(escape(text.visible(message)))
-    return Markup(_CODE.sub(lambda found: f"<code>{found[1] or found[2]}</code>", escaped))
+    return Markup(_CODE.sub(lambda match: f"<code>{match[1] or match[2]}</code>", escaped))
 
 
 def _cause(message: str) -> Markup:
@@ -145,5 +145,5 @@ def _found_without_rollback(step: StepReport) -> str:
 
     The page prints that note separately. Otherwise a long service log before it would push it out of the excerpt.
     """
-    found = step.failed_phase.found if step.failed_phase else ""
-    return found.replace(step.rollback.text, "").strip() if step.rollback else found
+    failure = step.failed_phase.found if step.failed_phase else ""
+    return failure.replace(step.rollback.text, "").strip() if step.rollback else failure

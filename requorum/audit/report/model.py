@@ -245,7 +245,7 @@ class Report:
             restore = REPLAY
         if self.snapshot and self.snapshot.is_rebuild:
             restore = REBUILD
-        terms = restore if self.is_restore else REPAIR if any(one.is_alone for one in self.repairs) else RECOVERY
+        terms = restore if self.is_restore else REPAIR if any(repair.is_alone for repair in self.repairs) else RECOVERY
         return terms.rolled_back() if self.run and self.run.mode == "abort" else terms
 
     @property

@@ -192,11 +192,13 @@ def _certificate_crossings(report: Report, states: Sequence[StateChange]) -> Ite
     for step in begun if report.run and report.run.mode == "recovery" else ():
         if function_of(step.id) != CERTIFICATES or not (step.effective_changes or step.outcome == "passed"):
             continue
-        installed, own = step.ended or report.last, [one for one in states if one.host == step.host]
-        moments = [(installed, one.state, step) for one in own if one.at <= installed][-1:]
-        for one in own:
-            if one.at > installed:
-                moments.append((one.at, one.state, next((s for s in reversed(begun) if s.began < one.at), step)))
+        installed, own = step.ended or report.last, [change for change in states if change.host == step.host]
+        moments = [(installed, change.state, step) for change in own if change.at <= installed][-1:]
+        for change in own:
+            if change.at > installed:
+                moments.append(
+                    (change.at, change.state, next((s for s in reversed(begun) if s.began < change.at), step))
+                )
         for at, state, during in moments:
             if state == "serving" and step.outcome == "passed":
                 yield at, "passed", during.name

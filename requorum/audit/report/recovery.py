@@ -92,7 +92,9 @@ class Recovery:
         """How `seconds_without_quorum` is to be read. It is never exact: no run sees the quorum being lost."""
         if self.seconds_without_quorum is None:
             return ""
-        is_whole = self.is_complete and all(one.is_start_estimated and one.end == "write" for one in self.outages)
+        is_whole = self.is_complete and all(
+            outage.is_start_estimated and outage.end == "write" for outage in self.outages
+        )
         return "estimated" if is_whole else "at least"
 
 
@@ -105,7 +107,7 @@ def recovery_of(report: Report) -> Recovery:
 
 def found_quorum(run: RunOutline) -> bool:
     """Return whether the cluster had quorum when the run surveyed it."""
-    is_serving = any(one.state == "serving" and one.at <= run.surveyed_at for one in run.states)
+    is_serving = any(change.state == "serving" and change.at <= run.surveyed_at for change in run.states)
     return is_serving or run.verdict in ("healthy", "degraded")
 
 
@@ -189,17 +191,17 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
 
 def _crossing(runs: Sequence[RunOutline]) -> Crossing:
     """Return the first change of the member list. A later survey settles one whose result was not recorded."""
-    found, is_unseen = Crossing(), False
+    crossing, is_unseen = Crossing(), False
     for run in runs:
         is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and not _starts_new_cluster(run))
         if is_unseen and run.no_return == "passed":  # a run without a journal may have done so before
             return Crossing("passed")
         if run.found_past_no_return:
-            return replace(found, state="passed")
+            return replace(crossing, state="passed")
         if run.found_past_no_return is False or run.result == "aborted":
-            found = Crossing()
+            crossing = Crossing()
         if run.no_return:
-            found = Crossing(run.no_return, run.run, run.no_return_at, run.no_return_step)
-        if found.state == "passed":
+            crossing = Crossing(run.no_return, run.run, run.no_return_at, run.no_return_step)
+        if crossing.state == "passed":
             break
-    return found
+    return crossing

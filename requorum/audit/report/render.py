@@ -98,28 +98,34 @@ def render_missing(directory: Path) -> tuple[Verification, list[str]]:
     is restored only if it comes out with its sealed hash. Raises NotARunError, StillRunningError, RenderError or OSError.
     """
     with exclusively(directory):
-        found = verify(directory)
-        if not found.journal.records and not found.findings:
-            found.add("mismatch", JOURNAL, "it contains no record")
-        removed = [f.path for f in found.findings if f.kind == "removed" and f.path.partition("/")[0] in _RENDERED]
+        verification = verify(directory)
+        if not verification.journal.records and not verification.findings:
+            verification.add("mismatch", JOURNAL, "it contains no record")
+        removed = [
+            f.path for f in verification.findings if f.kind == "removed" and f.path.partition("/")[0] in _RENDERED
+        ]
         missing = [name for name in _RENDERED if not os.path.lexists(directory / name)]
-        if not (missing or removed) or not _may_render(found, missing):
-            return found, []
-        written = _render(directory, missing, removed, found.seal)
-    found.findings = [f for f in found.findings if f.kind != "removed" or not os.path.lexists(directory / f.path)]
-    return found, written
+        if not (missing or removed) or not _may_render(verification, missing):
+            return verification, []
+        written = _render(directory, missing, removed, verification.seal)
+    verification.findings = [
+        f for f in verification.findings if f.kind != "removed" or not os.path.lexists(directory / f.path)
+    ]
+    return verification, written
 
 
-def _may_render(found: Verification, missing: list[str]) -> bool:
+def _may_render(verification: Verification, missing: list[str]) -> bool:
     """Return whether the journal is the recorded one. Where nothing was recorded, a report may show its damage."""
-    if not found.digest and len(missing) == len(_RENDERED):
-        return found.journal.run is not None and not any(f.path == SEAL for f in found.findings)
-    return all(_is_harmless(finding, found) for finding in found.findings)
+    if not verification.digest and len(missing) == len(_RENDERED):
+        return verification.journal.run is not None and not any(f.path == SEAL for f in verification.findings)
+    return all(_is_harmless(finding, verification) for finding in verification.findings)
 
 
-def _is_harmless(finding: Finding, found: Verification) -> bool:
+def _is_harmless(finding: Finding, verification: Verification) -> bool:
     is_report = finding.path.partition("/")[0] in _RENDERED
-    return finding.path.startswith("backup/") or (is_report and finding.kind == "removed" and found.seal is not None)
+    return finding.path.startswith("backup/") or (
+        is_report and finding.kind == "removed" and verification.seal is not None
+    )
 
 
 def _render(directory: Path, missing: list[str], removed: list[str], seal: Seal | None) -> list[str]:

@@ -86,20 +86,22 @@ class Axis:
 
     def position(self, time: float) -> float:
         """Return where a time is drawn. One outside of the axis is drawn at its edge."""
-        for one in self.stretches:
-            if time <= one.ended:
-                return one.left + (one.right - one.left) * max(0.0, time - one.began) / (one.ended - one.began)
+        for stretch in self.stretches:
+            if time <= stretch.ended:
+                return stretch.left + (stretch.right - stretch.left) * max(0.0, time - stretch.began) / (
+                    stretch.ended - stretch.began
+                )
         return 100.0
 
     def ticks(self, spacing: float) -> Iterator[float]:
         """Yield the times to label: the start of each stretch if there are cuts, then round times `spacing` percent apart."""
         step = next((seconds for seconds in _TICK_SECONDS if seconds * self._scale >= spacing), None)
         step = step or math.ceil(spacing / self._scale)
-        linear = [one for one in self.stretches if not one.is_cut]
+        linear = [stretch for stretch in self.stretches if not stretch.is_cut]
         if len(linear) > 1:
-            yield from (one.began for one in linear)
-        for one in linear:
-            yield from range(math.ceil(one.began / step) * step, math.ceil(one.ended - _MARGIN_SECONDS), step)
+            yield from (stretch.began for stretch in linear)
+        for stretch in linear:
+            yield from range(math.ceil(stretch.began / step) * step, math.ceil(stretch.ended - _MARGIN_SECONDS), step)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +161,13 @@ def timeline_of(report: Report, recovery: Recovery, period: LossPeriod | None = 
     members = dict.fromkeys(change.host for run in runs for change in run.states)
     actions = [action for run in runs for action in run.actions]
     lanes = [
-        _lane(axis, "Cluster", "", _writes(axis, runs, recovery), [one for one in actions if one.host not in members])
+        _lane(
+            axis,
+            "Cluster",
+            "",
+            _writes(axis, runs, recovery),
+            [action for action in actions if action.host not in members],
+        )
     ]
     if period is not None:
         role = f"{clock(period.since)} to {clock(period.until)}" if period.until else f"after {clock(period.since)}"
@@ -167,13 +175,13 @@ def timeline_of(report: Report, recovery: Recovery, period: LossPeriod | None = 
     for host in members:
         states = (bar for run in runs for bar in _states(axis, run, host))
         role = "survivor" if host == report.survivor else ""
-        lanes.append(_lane(axis, host, role, states, [one for one in actions if one.host == host]))
+        lanes.append(_lane(axis, host, role, states, [action for action in actions if action.host == host]))
     numbered = [(number, run) for number, run in enumerate(recovery.runs, start=1) if run.began]
     bars = tuple(_bar(axis, "run", f"run {number}", run.began, run.last) for number, run in numbered)
     breaks = tuple(
-        Bar(one.left, one.right - one.left, "break", duration(one.ended - one.began), "", "")
-        for one in axis.stretches
-        if one.is_cut
+        Bar(stretch.left, stretch.right - stretch.left, "break", duration(stretch.ended - stretch.began), "", "")
+        for stretch in axis.stretches
+        if stretch.is_cut
     )
     used = {bar.kind for lane in lanes for bar in lane.states}
     bars = bars if len(recovery.runs) > 1 else ()
@@ -231,7 +239,7 @@ def _writes(axis: Axis, runs: list[RunOutline], recovery: Recovery) -> list[Bar]
                 continue
         if since := run.writable_at or run.alarm_until or (run.surveyed_at if found_quorum(run) else ""):
             # A member that an action left in an unknown state may have taken the quorum with it.
-            doubts = (one.at for one in run.states if one.state == "unknown" and one.at > since)
+            doubts = (change.at for change in run.states if change.state == "unknown" and change.at > since)
             until = min(doubts, default=run.last)
             pauses = [(began, ended) for began, ended in _pauses(run) if since <= began and ended <= until]
             periods += [(began, ended, "paused") for began, ended in pauses]
@@ -248,7 +256,10 @@ def _pauses(run: RunOutline) -> Iterator[tuple[str, str]]:
         voting = ("serving", "started", "not-serving") if states.get(change.host) == "not-serving" else ("serving",)
         states[change.host] = change.state
         if change.state == "restarting" and sum(state in voting for state in states.values()) < 2:
-            yield change.at, next((one.at for one in run.states[index + 1 :] if one.host == change.host), run.last)
+            yield (
+                change.at,
+                next((later.at for later in run.states[index + 1 :] if later.host == change.host), run.last),
+            )
 
 
 def _lane(axis: Axis, name: str, role: str, states: Iterable[Bar], actions: list[Action]) -> Lane:
@@ -259,14 +270,19 @@ def _lane(axis: Axis, name: str, role: str, states: Iterable[Bar], actions: list
         for bar in bars
         if _width(bar.text, size) <= bar.width
     )
-    marks = tuple(_bar(axis, one.outcome, _describe(one, name), one.began, one.ended) for one in actions)
+    marks = tuple(_bar(axis, action.outcome, _describe(action, name), action.began, action.ended) for action in actions)
     order = list(MEANINGS)
     named = sorted(
-        (-1 if one.outcome != "passed" else order.index(function_of(one.step)), mark.left, _short(one), one.outcome)
-        for one, mark in zip(actions, marks, strict=True)
-        if one.outcome != "passed" or function_of(one.step) in MEANINGS
+        (
+            -1 if action.outcome != "passed" else order.index(function_of(action.step)),
+            mark.left,
+            _short(action),
+            action.outcome,
+        )
+        for action, mark in zip(actions, marks, strict=True)
+        if action.outcome != "passed" or function_of(action.step) in MEANINGS
     )
-    labels = tuple(label for size in WIDTHS for label in _place([one[1:] for one in named], size))
+    labels = tuple(label for size in WIDTHS for label in _place([ranked[1:] for ranked in named], size))
     return Lane(name, role, bars, inside, marks, labels)
 
 
@@ -299,7 +315,7 @@ def _place(wanted: Iterable[tuple[float, str, str]], size: str) -> list[Label]:
 def _ticks(axis: Axis, size: str) -> Iterator[Label]:
     """Yield the labels of the axis. Their `kind` is the date, for the first label of each day."""
     moments = [datetime.fromtimestamp(time, timezone.utc) for time in axis.ticks(_width("00:00:00 ", size))]
-    wanted = ((axis.position(one.timestamp()), f"{one:%H:%M:%S}", f"{one:%Y-%m-%d}") for one in moments)
+    wanted = ((axis.position(moment.timestamp()), f"{moment:%H:%M:%S}", f"{moment:%Y-%m-%d}") for moment in moments)
     day = ""
     for label in sorted(_place(wanted, size), key=lambda label: label.at):
         if label.left == label.at:
