@@ -67,13 +67,13 @@ def _diff(args: argparse.Namespace) -> int:
             sides[name] = Side(files.enter_context(open_source(path, identities_of(args))), prefix)
         groups = find_differences(sides["old"], sides["new"], prefix, keep_all=args.all or args.json)
     heading = []
-    for name, one in sides.items():
-        report_doubts(one.source, one.keys)
-        keys = plural(one.key_count, "key", grouped=True)
-        heading.append(f"{name}  {one.source.label}: {keys} at revision {one.wal.committed_revision}")
+    for name, side in sides.items():
+        report_doubts(side.source, side.keys)
+        keys = plural(side.key_count, "key", grouped=True)
+        heading.append(f"{name}  {side.source.label}: {keys} at revision {side.wal.committed_revision}")
     lines = chain(heading, describe(groups, show_all=args.all))
     write_bytes(f"{line}\n".encode(sys.stdout.encoding, "backslashreplace") for line in lines)
-    is_damaged = any(one.source.damage for one in sides.values())
+    is_damaged = any(side.source.damage for side in sides.values())
     if args.json:
         outcome = "damaged" if is_damaged else "different" if groups else "same"
         message = "Keys differ." if groups else "No key differs."
@@ -87,17 +87,18 @@ def _as_json(sides: dict[str, Side], groups: list[Group]) -> Document:
 
     document: Document = {
         name: {
-            "path": one.source.label,
-            "revision": one.wal.committed_revision,
-            "keys": one.key_count,
-            "damage": one.source.damage,
-            "notes": one.source.notes,
-            "uncertain": [escape(key) for key in one.source.list_uncertain(one.keys)],
+            "path": side.source.label,
+            "revision": side.wal.committed_revision,
+            "keys": side.key_count,
+            "damage": side.source.damage,
+            "notes": side.source.notes,
+            "uncertain": [escape(key) for key in side.source.list_uncertain(side.keys)],
         }
-        for name, one in sides.items()
+        for name, side in sides.items()
     }
     document["prefixes"] = [
-        {"prefix": escape(one.prefix), **{kind: one.counts[sign] for sign, kind in KINDS.items()}} for one in groups
+        {"prefix": escape(group.prefix), **{kind: group.counts[sign] for sign, kind in KINDS.items()}}
+        for group in groups
     ]
     for sign, kind in KINDS.items():
         document[kind] = [key for group in groups for key in group.keys[sign]]

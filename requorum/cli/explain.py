@@ -74,8 +74,8 @@ def read_verdicts() -> dict[str, str]:
 
 def split_kinds(entry: str) -> tuple[list[str], str]:
     """Return the kinds with which an entry begins, in lower case, and the rest of it."""
-    found = _KINDS.match(entry)
-    return (found[1].lower().split(" or "), entry[found.end() :]) if found else ([], entry)
+    match = _KINDS.match(entry)
+    return (match[1].lower().split(" or "), entry[match.end() :]) if match else ([], entry)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -180,9 +180,9 @@ def _is_pipe() -> bool:
 def _explain_codes(args: argparse.Namespace, codes: list[str], known: dict[str, str]) -> int:
     from requorum.audit.stdout import show
 
-    if found := [code for code in codes if code in known]:
-        args.document["explanations"] = [_describe_code(code, known) for code in found]
-        show("\n\n".join(_explain(code, known[code]) for code in found))
+    if known_codes := [code for code in codes if code in known]:
+        args.document["explanations"] = [_describe_code(code, known) for code in known_codes]
+        show("\n\n".join(_explain(code, known[code]) for code in known_codes))
     for code in codes:
         if code not in known:
             args.parser.error(f"{code!r} is not a problem code or a verdict.\n       {_suggest(code, known)}")
@@ -234,7 +234,7 @@ def _explain(code: str, entry: str) -> str:
 
 
 def _suggest(code: str, known: Collection[str]) -> str:
-    similar = difflib.get_close_matches(code, known, cutoff=0.75) or [one for one in known if code and code in one]
+    similar = difflib.get_close_matches(code, known, cutoff=0.75) or [name for name in known if code and code in name]
     return f"Did you mean {' or '.join(similar[:3])}?" if similar else "`requorum explain` lists all codes."
 
 

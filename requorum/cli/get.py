@@ -128,23 +128,23 @@ def _get(args: argparse.Namespace) -> int:
             source = files.enter_context(open_source(args.path, identities_of(args)))
             newest = Selection(source, keys, args.rev)
             past = Past(newest, files)
-            found = past.select(args.rev) if args.rev and not newest.has_revision(args.rev) else newest
-            last_seen = past.find_last_seen() if found is not None and not found else 0
-        if found is None:
+            selection = past.select(args.rev) if args.rev and not newest.has_revision(args.rev) else newest
+            last_seen = past.find_last_seen() if selection is not None and not selection else 0
+        if selection is None:
             report_doubts(source, keys)
             _refuse_revision(args.rev, past.list_ranges(), is_rescued=source.is_rescued)
             return FAILED
 
-        report_doubts(found.source, keys)
+        report_doubts(selection.source, keys)
         if not args.rev:
-            _report_left_out(found.wal)
+            _report_left_out(selection.wal)
         if last_seen:
             subject = "None of these keys exists" if keys.end else "The key does not exist"
-            at = args.rev or found.revision
+            at = args.rev or selection.revision
             warn("note", f"{subject} at revision {at}. The history has a value, so ask for `--rev {last_seen}`.")
             if keys.end:
                 warn("note", "Some keys may have been deleted earlier. `requorum history` lists the deletions.")
-        code = print_keys(found, args)
+        code = print_keys(selection, args)
     return FAILED if source.damage else code
 
 

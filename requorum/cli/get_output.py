@@ -24,24 +24,24 @@ _PUT_BACK = (
 )
 
 
-def print_keys(found: Selection, args: argparse.Namespace) -> int:
+def print_keys(selection: Selection, args: argparse.Namespace) -> int:
     """Print the keys, and return the exit code. Raises DataError and OSError."""
     terminal = sys.stdout.encoding if sys.stdout.isatty() else ""
-    if args.write_out in ("raw", "yaml") and not found:
-        warn("FAILED", f"No such key exists at revision {args.rev or found.revision}, so nothing was printed.")
+    if args.write_out in ("raw", "yaml") and not selection:
+        warn("FAILED", f"No such key exists at revision {args.rev or selection.revision}, so nothing was printed.")
         return FAILED
     if args.write_out == "raw":
-        return _print_raw(found, args.limit, terminal)
+        return _print_raw(selection, args.limit, terminal)
     if args.write_out == "yaml":
-        return _print_manifests(found, args)
+        return _print_manifests(selection, args)
 
     if args.count_only:
-        parts = write_count(found)
+        parts = write_count(selection)
     elif args.write_out == "json":
-        parts = write_json(found, args.limit, with_values=not args.keys_only)
+        parts = write_json(selection, args.limit, with_values=not args.keys_only)
     else:
         parts = write_simple(
-            found.key_values(args.limit),
+            selection.key_values(args.limit),
             with_keys=not args.print_value_only,
             with_values=not args.keys_only,
             as_hex=args.hex,
@@ -51,16 +51,16 @@ def print_keys(found: Selection, args: argparse.Namespace) -> int:
     return 0
 
 
-def _print_raw(found: Selection, limit: int | None, terminal: str) -> int:
-    if len(found) > 1 and limit != 1:
-        warn("FAILED", f"`-w raw` prints one value, but {len(found):,} keys match. List them with `--keys-only`.")
+def _print_raw(selection: Selection, limit: int | None, terminal: str) -> int:
+    if len(selection) > 1 and limit != 1:
+        warn("FAILED", f"`-w raw` prints one value, but {len(selection):,} keys match. List them with `--keys-only`.")
         return USAGE_ERROR
-    value = next(found.key_values()).value
+    value = next(selection.key_values()).value
     write_bytes([for_terminal(value, terminal) + b"\n" if terminal else value])
     return 0
 
 
-def _print_manifests(found: Selection, args: argparse.Namespace) -> int:
+def _print_manifests(selection: Selection, args: argparse.Namespace) -> int:
     """Print a YAML document for each object. Of the keys that are left out, the first one for each reason is named."""
     reasons: set[type[Exception]] = set()
     left_out = 0
@@ -68,14 +68,14 @@ def _print_manifests(found: Selection, args: argparse.Namespace) -> int:
     def write_documents() -> Iterator[bytes]:
         nonlocal left_out
         separator = ""
-        for pair in found.key_values(args.limit):
+        for pair in selection.key_values(args.limit):
             try:
                 manifest = make_manifest(pair.value)
             except (EncryptedError, NoObjectError, UnknownKindError) as error:
                 left_out += 1
                 if type(error) not in reasons:
                     reasons.add(type(error))
-                    _explain(error, pair.key, args, is_damaged=bool(found.source.damage))
+                    _explain(error, pair.key, args, is_damaged=bool(selection.source.damage))
                 continue
             if manifest.owners:
                 owners = printable(", ".join(manifest.owners))

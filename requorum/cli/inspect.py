@@ -73,36 +73,40 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
     with open_inputs(paths, identities) as sources, ExitStack() as files:
         for source in sources:  # also after an error, which a changing file explains better
             files.callback(source.require_unchanged)
-        found = [inspect_input(source, files, with_usage=True) for source in sources]
-        comparison = compare(Histories(found))
-        is_asked, sentences, rescue = any(one.may_have_lost_keys and one.damage for one in found), list[str](), None
-        if not comparison.needs_choice and (is_asked or any(one.database.damage for one in found)):
+        members = [inspect_input(source, files, with_usage=True) for source in sources]
+        comparison = compare(Histories(members))
+        is_asked, sentences, rescue = (
+            any(member.may_have_lost_keys and member.damage for member in members),
+            list[str](),
+            None,
+        )
+        if not comparison.needs_choice and (is_asked or any(member.database.damage for member in members)):
             from requorum.offline.salvage.inspection.prediction import predict_rescue
 
             sentences, rescue = predict_rescue(comparison.choices[0].inputs, is_asked=is_asked)
-        advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))
+        advice, commands = output.advise(members, comparison, list(map(str, identities)), can_rescue=bool(rescue))
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
-        warning = output.warn_of_divergence(found)
+        warning = output.warn_of_divergence(members)
         rows.append(("warning", warning))
-        obstacles = warn_of_upgrade(found)
+        obstacles = warn_of_upgrade(members)
         upgrade_warnings = [f"[{problem.code}] {problem.summary} {problem.remedy}" for problem in obstacles]
         rows += [("warning", text) for text in upgrade_warnings]
-        rows += [("next", advice), ("", [f"  {one}" for one in commands])]
+        rows += [("next", advice), ("", [f"  {command}" for command in commands])]
         if not comparison.needs_choice:
-            for step in output.advise_on_quota(found, comparison):
+            for step in output.advise_on_quota(members, comparison):
                 rows += [("", step.text), ("", [f"  {command}" for command in step.commands])]
                 commands += step.commands
-        return output.describe(found, comparison, rows), {
-            "class": "damaged" if output.has_damage(found) else "intact",
-            "message": output.conclude(found),
+        return output.describe(members, comparison, rows), {
+            "class": "damaged" if output.has_damage(members) else "intact",
+            "message": output.conclude(members),
             "next": commands,
             "upgrade_codes": [problem.code for problem in obstacles],
             "warnings": [warning, *upgrade_warnings] if warning else upgrade_warnings,
             "unopened": describe_unopened(sources),
-            "inputs": list(map(output.as_json, found)),
+            "inputs": list(map(output.as_json, members)),
             "rescue": rescue,
             "shared_history": comparison.is_shared,
-            "histories": [[one.source.label for one in group] for group in comparison.histories],
+            "histories": [[member.source.label for member in group] for group in comparison.histories],
             "differing_keys": comparison.disagreement.names,
-            "newest": [one.source.label for one in comparison.newest],
+            "newest": [member.source.label for member in comparison.newest],
         }

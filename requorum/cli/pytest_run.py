@@ -123,7 +123,9 @@ def _metrics_file(text: str) -> Path:
 
 def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:
     """Return pytest's command line. Naming the configuration file keeps pytest from looking for another project's."""
-    ours = ((one, value) for one in OPTIONS.values() if one.name != "inventory" for value in one.values_in(args))
+    ours = (
+        (option, value) for option in OPTIONS.values() if option.name != "inventory" for value in option.values_in(args)
+    )
     pytests = {"--numprocesses": args.numprocesses, "--alluredir": args.alluredir}
     return [
         str(bundle.ROOT / directory),

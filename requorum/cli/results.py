@@ -54,7 +54,7 @@ def run_and_deliver(args: argparse.Namespace, run: Callable[[list[object]], int]
             clusters = [{**_describe(entry), **_describe_status(entry)} for entry in entries]
             args.document["clusters"] = clusters
             for field in ("codes", "next"):
-                args.document[field] = list(dict.fromkeys(one for cluster in clusters for one in cluster[field]))
+                args.document[field] = list(dict.fromkeys(text for cluster in clusters for text in cluster[field]))
         elif args.json and entries:
             args.document.update(_describe(entries[0]))
         if args.prometheus and (error := _publish(args.prometheus, entries, args.inventory)):
@@ -101,7 +101,7 @@ def _publish(path: Path, entries: Sequence[Entry], inventories: Sequence[str]) -
     from requorum.plugin.fleet.entries import Entry
 
     try:
-        write_metrics(path, render_metrics(entries or [Entry(one) for one in inventories], time.time()))
+        write_metrics(path, render_metrics(entries or [Entry(inventory) for inventory in inventories], time.time()))
     except OSError as error:
         with suppress(OSError):
             path.unlink()

@@ -117,7 +117,7 @@ def run(args: argparse.Namespace) -> int:
                 inputs = cleanup.enter_context(open_inputs(args.paths, identities))
             check_output(args.output, inputs)
             unopened = describe_unopened(inputs)
-            labels = [one.label for one in inputs]
+            labels = [source.label for source in inputs]
             if args.prefer and args.prefer not in labels:
                 args.parser.error(f"--prefer: expected one of {invocation.join(labels)}, found {args.prefer!r}.")
             has_begun, into = True, cleanup.enter_context(temp_directory())
@@ -196,8 +196,8 @@ def refuse(document: Document, headline: str, problems: Sequence[Problem]) -> No
     for problem in problems:
         warn("reason", f"[{problem.code}] {problem.headline}")
         warn("next", problem.remedy)
-    document["message"] = "\n".join([headline, *(one.headline for one in problems)])
-    document.update(codes=[one.code for one in problems], next=[one.remedy for one in problems])
+    document["message"] = "\n".join([headline, *(problem.headline for problem in problems)])
+    document.update(codes=[problem.code for problem in problems], next=[problem.remedy for problem in problems])
 
 
 def _word(path: Path) -> str:

@@ -75,14 +75,21 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error(f"--allowed-signers: {signers} is not a readable file.")
     try:
         with ProgressDisplay(sys.stdout).running():
-            found = verify(args.directory, digest=args.digest or "", allowed_signers=signers)
+            verification = verify(args.directory, digest=args.digest or "", allowed_signers=signers)
     except NotARunError as error:
         sys.stderr.write(f"ERROR: {error}\nTo verify a backup, give its own directory, <cluster>-<time>.\n")
         return Status.UNUSABLE
-    args.document.update(_describe("run", args.directory, found.status.name, rows_of(args.directory, found)))
-    args.document.update(findings=found.findings, digest=found.digest, signer=found.signer, principal=found.principal)
-    show(describe_verification(args.directory, found))
-    return found.status
+    args.document.update(
+        _describe("run", args.directory, verification.status.name, rows_of(args.directory, verification))
+    )
+    args.document.update(
+        findings=verification.findings,
+        digest=verification.digest,
+        signer=verification.signer,
+        principal=verification.principal,
+    )
+    show(describe_verification(args.directory, verification))
+    return verification.status
 
 
 def _verify_data(args: argparse.Namespace, kind: str) -> int:

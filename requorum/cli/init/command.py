@@ -121,8 +121,8 @@ def _given_host(text: str, ssh: Ssh) -> DraftHost:
 def _require_valid_options(ssh: Ssh, cluster: str) -> None:
     """Let the loader judge the options, before any host is contacted."""
     if problems := output.find_problems(render(template(ssh), cluster, ())):
-        options = ("--" + one.field.rpartition(".")[2].replace("_", "-") for one in problems)
-        raise InitError(*(f"{option}: {_fault(one)}" for option, one in zip(options, problems, strict=True)))
+        options = ("--" + problem.field.rpartition(".")[2].replace("_", "-") for problem in problems)
+        raise InitError(*(f"{option}: {_fault(problem)}" for option, problem in zip(options, problems, strict=True)))
 
 
 def _require_valid_launching(options: LaunchOptions) -> None:
@@ -145,23 +145,27 @@ def _valid_text(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
     if problems := output.find_problems(text):
         raise InitError(
             f"The inventory {draft.origin} would not be valid:",
-            *(f"{one.field}: {_fault(one)}" for one in problems[:10]),
+            *(f"{problem.field}: {_fault(problem)}" for problem in problems[:10]),
             "Correct the source, or run `requorum init` alone to get a template.",
         )
     return text
 
 
 def _fault(problem: InventoryProblem) -> str:
-    found = re.sub(r",? in line \d+", "", problem.found)  # of a file that the operator never sees
-    return f"expected {problem.expected}, found {found}; fix: {problem.fix}."
+    fault = re.sub(r",? in line \d+", "", problem.found)  # of a file that the operator never sees
+    return f"expected {problem.expected}, found {fault}; fix: {problem.fix}."
 
 
 def _password_options(request: Request, in_source: Collection[str], probes: Mapping[str, Probe]) -> list[str]:
     """Return the options that the next command needs to ask for passwords."""
-    held, found = credentials.current(), probes.values()
-    needs_login = "--ask-pass" in in_source and not any(one.logged_in and not one.host.is_local for one in found)
-    needs_sudo = "--ask-become-pass" in in_source and all(one.error for one in found)
-    needs_sudo |= any(isinstance(one.error, SudoRefusedError) and "password" in one.error.found for one in found)
+    held, attempts = credentials.current(), probes.values()
+    needs_login = "--ask-pass" in in_source and not any(
+        attempt.logged_in and not attempt.host.is_local for attempt in attempts
+    )
+    needs_sudo = "--ask-become-pass" in in_source and all(attempt.error for attempt in attempts)
+    needs_sudo |= any(
+        isinstance(attempt.error, SudoRefusedError) and "password" in attempt.error.found for attempt in attempts
+    )
     wanted = {
         "--ask-pass": request.ask_pass or (needs_login and held.ssh_password is None),
         "--ask-become-pass": request.ask_become_pass or (needs_sudo and held.become_password is None),

@@ -92,7 +92,7 @@ def _find_control_plane(source: Source) -> list[str]:
 
 
 def _no_hosts_error(source: Source, group: str) -> InitError:
-    found = (
+    reason = (
         f"The group [{group}] of {source.path} is empty."
         if group in source.groups
         else f"{source.path} has no group [{group}]."
@@ -102,7 +102,7 @@ def _no_hosts_error(source: Source, group: str) -> InitError:
     others = [name for name in source.groups if source.hosts_of(name)]
     near = [name for name in others if group.lower() in name.lower()] or difflib.get_close_matches(group, others)
     groups = _listed(list(dict.fromkeys([*near, *others])))
-    return InitError(found, f"Give the group of the etcd hosts with --group NAME. These have hosts: {groups}.")
+    return InitError(reason, f"Give the group of the etcd hosts with --group NAME. These have hosts: {groups}.")
 
 
 def _listed(names: Sequence[str]) -> str:
@@ -137,4 +137,4 @@ def _route_through_bastion(
         is_bastion = (host.address, host.ssh.port or 22) == (bastion.address, bastion.ssh.port or 22)
         return host if is_bastion else replace(host, ssh=replace(host.ssh, jump_host=bastion.login))
 
-    return {one: route(host) for one, host in hosts.items()}, notes
+    return {host_name: route(host) for host_name, host in hosts.items()}, notes

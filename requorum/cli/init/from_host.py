@@ -162,8 +162,8 @@ def _ask(error: UndiscoveredError, first: Probe, unit: str, options: LaunchOptio
 
 
 def _unreadable_error(error: RemoteError) -> MemberListError:
-    found = f"Expected {error.expected}; found {error.found.rstrip('.')}."
-    return MemberListError(f"The member list could not be read from {error.host}.", found, error.advice)
+    reason = f"Expected {error.expected}; found {error.found.rstrip('.')}."
+    return MemberListError(f"The member list could not be read from {error.host}.", reason, error.advice)
 
 
 def find_members(facts: HostFacts) -> Membership:
@@ -185,8 +185,8 @@ def find_members(facts: HostFacts) -> Membership:
     peers = [Peer(name, _hosts(urls), _hosts(clients), id_ == own_id(facts)) for id_, name, urls, clients in listed]
     if not any(peer.peer_hosts for peer in peers):
         if not initial:
-            found = f"{facts.name} has no member list: etcd does not report one, and neither its data nor {setting} has one."
-            raise MemberListError(found, _TRY_ANOTHER)
+            reason = f"{facts.name} has no member list: etcd does not report one, and neither its data nor {setting} has one."
+            raise MemberListError(reason, _TRY_ANOTHER)
         source, peers = setting, initial
         notes.append(
             f"{facts.name} has no readable member list, so the hosts are those of {setting}, which may be out of date. "
@@ -194,7 +194,10 @@ def find_members(facts: HostFacts) -> Membership:
         )
     # A recovery has removed these members, and their hosts are still to be added back.
     removed = [
-        Peer("", _hosts(urls_of(line))) for one in (facts.marker, facts.forced_by) if one for line in one.members
+        Peer("", _hosts(urls_of(line)))
+        for marker in (facts.marker, facts.forced_by)
+        if marker
+        for line in marker.members
     ]
     peers = _distinct([*peers, *removed])
     if not any(peer.is_source for peer in peers):
@@ -207,10 +210,12 @@ def find_members(facts: HostFacts) -> Membership:
     for index, peer in enumerate(peers):
         if peer.is_source and advertised and set(peer.peer_hosts) <= set(THIS_MACHINE):
             peers[index] = replace(peer, peer_hosts=advertised)
-    peers = [replace(p, name=p.name or next((one.name for one in initial if _is_same(one, p)), "")) for p in peers]
+    peers = [
+        replace(p, name=p.name or next((named.name for named in initial if _is_same(named, p)), "")) for p in peers
+    ]
     # The member list may have an outdated name or peer URL for this host, so its settings count too.
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
-    unlisted = [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in known)]
+    unlisted = [peer for peer in initial if not any(_is_same(peer, p) or peer.name == p.name for p in known)]
     comments: tuple[str, ...] = ()
     if facts.advisor.implies_control_plane:
         comments = (_OTHER_API_SERVERS,)
@@ -328,17 +333,17 @@ def _hosts(urls: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(filter(None, (host_of(url).removesuffix(".") for url in urls))))
 
 
-def _is_same(one: Peer, other: Peer) -> bool:
-    return not set(one.peer_hosts).isdisjoint(other.peer_hosts)
+def _is_same(peer: Peer, other: Peer) -> bool:
+    return not set(peer.peer_hosts).isdisjoint(other.peer_hosts)
 
 
 def _distinct(peers: list[Peer]) -> list[Peer]:
     """Return one member for each host. A restored database, for example, also lists the old cluster's members."""
-    found: list[Peer] = []
-    for peer in sorted(peers, key=lambda one: not one.is_source):
-        if peer.peer_hosts and not any(_is_same(peer, other) for other in found):
-            found.append(peer)
-    return found
+    distinct: list[Peer] = []
+    for peer in sorted(peers, key=lambda peer: not peer.is_source):
+        if peer.peer_hosts and not any(_is_same(peer, other) for other in distinct):
+            distinct.append(peer)
+    return distinct
 
 
 def draft_from_host(
@@ -355,8 +360,8 @@ def draft_from_host(
     try:
         facts = _read_source(first.host, unit, options)
     except UndiscoveredError as undiscovered:
-        if found := _draft_from_server(first, unit):
-            return found
+        if server_draft := _draft_from_server(first, unit):
+            return server_draft
         raise _ask(undiscovered, first, unit, options) from None
     except RemoteError as unreadable:
         raise _unreadable_error(unreadable) from None
@@ -399,7 +404,13 @@ def _draft_and_probe(membership: Membership, first: Probe) -> tuple[Draft, dict[
     given = first.host
     if given.is_local:
         # A peer address identifies the machine better than its name, and shows how to reach the other hosts.
-        own = (one for peer in membership.peers if peer.is_source for one in peer.peer_hosts if is_this_machine(one))
+        own = (
+            address
+            for peer in membership.peers
+            if peer.is_source
+            for address in peer.peer_hosts
+            if is_this_machine(address)
+        )
         given = replace(given, address=next(own, given.address))
         first = replace(first, host=given)
     draft = draft_from_members(membership, first.host)
@@ -409,7 +420,7 @@ def _draft_and_probe(membership: Membership, first: Probe) -> tuple[Draft, dict[
     if probes[source.name].error is not None:
         # Under the member's name, other ssh_config settings or host keys apply. Keep the name that is known to work.
         draft = replace(draft, etcd=tuple(first.host if host is source else host for host in draft.etcd))
-        probes = {name: found for name, found in probes.items() if name != source.name} | {given.name: first}
+        probes = {name: attempt for name, attempt in probes.items() if name != source.name} | {given.name: first}
     return with_masters(draft, probes), probes
 
 
@@ -434,7 +445,7 @@ def draft_from_members(membership: Membership, given: DraftHost) -> Draft:
             address_of(peer) if address_of and _has_name_or_is_peer(peer, peers, address_of) else "",
             *peer.peer_hosts,
         )
-        address = next((one for one in wanted if _is_usable(one) and canonical_address(one) not in taken), "")
+        address = next((host for host in wanted if _is_usable(host) and canonical_address(host) not in taken), "")
         if not address:
             raise MemberListError(
                 f"The member {peer.name or 'without a name'} has no address of its own: {', '.join(peer.peer_hosts)}.",
@@ -453,7 +464,7 @@ def draft_from_members(membership: Membership, given: DraftHost) -> Draft:
 
 def with_masters(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
     """List the hosts that are OpenShift masters. If all that were inspected are, the others are taken to be too."""
-    inspected = {name: found.is_master for name, found in probes.items() if found.error is None}
+    inspected = {name: attempt.is_master for name, attempt in probes.items() if attempt.error is None}
     if not any(inspected.values()):
         return draft
     masters = tuple(host.name for host in draft.etcd if inspected.get(host.name, all(inspected.values())))
@@ -466,7 +477,9 @@ def with_masters(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
 def _addressing(address: str, source: Peer) -> _AddressOf | None:
     """Return how to derive a member's SSH address, by analogy with the one that the operator gave; None if unknown."""
     address, name = canonical_address(address), source.name.lower()
-    peer_hosts, client_hosts = (list(map(canonical_address, one)) for one in (source.peer_hosts, source.client_hosts))
+    peer_hosts, client_hosts = (
+        list(map(canonical_address, hosts)) for hosts in (source.peer_hosts, source.client_hosts)
+    )
     if address in THIS_MACHINE:
         return None
     if address in peer_hosts:
@@ -496,12 +509,12 @@ def _has_name_or_is_peer(peer: Peer, peers: tuple[Peer, ...], address_of: _Addre
 
 
 def _has_usable_name(peer: Peer, peers: tuple[Peer, ...]) -> bool:
-    is_unique = [one.name.lower() for one in peers].count(peer.name.lower()) == 1
+    is_unique = [member.name.lower() for member in peers].count(peer.name.lower()) == 1
     return is_unique and peer.name != "default" and name_fault(peer.name) is None
 
 
 def _name(peer: Peer, peers: tuple[Peer, ...], address: str, number: int) -> str:
     if _has_usable_name(peer, peers):
         return peer.name
-    names = (one for one in (*peer.peer_hosts, address) if _is_usable(one) and name_fault(one) is None)
+    names = (host for host in (*peer.peer_hosts, address) if _is_usable(host) and name_fault(host) is None)
     return next(names, f"member-{number}")

@@ -62,7 +62,7 @@ def probe_all(hosts: Sequence[DraftHost], other_user: str | None = None) -> dict
     known = [host for host in hosts if not host.is_guess]
     prepare_logins(known)
     with ThreadPoolExecutor(_CONCURRENT) as pool:
-        return {found.host.name: found for found in pool.map(lambda host: probe(host, other_user), known)}
+        return {attempt.host.name: attempt for attempt in pool.map(lambda host: probe(host, other_user), known)}
 
 
 def apply_probes(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
@@ -74,11 +74,11 @@ def apply_probes(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
     }
 
     def apply(host: DraftHost) -> DraftHost:
-        found = probes.get(host.name)
-        if found and found.logged_in:
-            return replace(host, ssh=found.host.ssh)
+        attempt = probes.get(host.name)
+        if attempt and attempt.logged_in:
+            return replace(host, ssh=attempt.host.ssh)
         like = by_user.get(host.ssh.user, host.ssh)
-        remarks = (*host.remarks, "The login failed when this file was written.") if found else host.remarks
+        remarks = (*host.remarks, "The login failed when this file was written.") if attempt else host.remarks
         return replace(host, ssh=replace(host.ssh, user=like.user, sudo=like.sudo), remarks=remarks)
 
     return replace(draft, etcd=tuple(map(apply, draft.etcd)), clients=tuple(map(apply, draft.clients)))

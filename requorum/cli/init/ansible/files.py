@@ -37,8 +37,8 @@ for _tag in ("!unsafe", "tag:yaml.org,2002:timestamp", "tag:yaml.org,2002:value"
 def read_text(path: Path) -> str:
     """Return a file's text. Raises InitError if it is unreadable, too large or encrypted."""
     try:
-        found = path.stat()
-        if not stat.S_ISREG(found.st_mode) and not stat.S_ISFIFO(found.st_mode):
+        status = path.stat()
+        if not stat.S_ISREG(status.st_mode) and not stat.S_ISFIFO(status.st_mode):
             raise InitError(f"{path} is not a regular file.")
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
@@ -57,8 +57,8 @@ def parse_yaml(path: Path, text: str) -> object:
     try:
         return bounded_yaml.load(text, loader=_Loader)
     except NO_YAML as error:
-        line, found = locate_error(text, error)
-        raise InitError(f"{path}:{line}: expected YAML, found {found}.") from None
+        line, fault = locate_error(text, error)
+        raise InitError(f"{path}:{line}: expected YAML, found {fault}.") from None
     except (RecursionError, ValueError, OverflowError, LookupError):
         raise InitError(f"{path}: invalid YAML: a malformed value, or nesting that is too deep.") from None
 
@@ -76,10 +76,10 @@ def _files_below(directory: Path) -> list[Path]:
         entries = sorted(directory.iterdir())
     except OSError:
         return [directory]  # reading it reports the error
-    found = []
-    for path in (one for one in entries if not one.name.startswith(".") and not one.name.endswith("~")):
+    files = []
+    for path in (child for child in entries if not child.name.startswith(".") and not child.name.endswith("~")):
         if os.path.isdir(path) and not path.suffix:
-            found += _files_below(path)
+            files += _files_below(path)
         elif os.path.isfile(path) and path.suffix in YAML_SUFFIXES:
-            found.append(path)
-    return found
+            files.append(path)
+    return files

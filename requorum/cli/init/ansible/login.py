@@ -186,14 +186,14 @@ def read_defaults() -> Variables:
             parser.read_string(read_text(path))
         except configparser.Error:
             raise InitError(f"{path} is not in INI format.") from None
-    found: Variables = {}
+    defaults: Variables = {}
     for variable, (section, key, environment) in _SETTINGS.items():
         value = parser.get(section, key, fallback="").strip("'\"")
         if value and path and key == "private_key_file":
             value = str(path.absolute().parent / os.path.expanduser(os.path.expandvars(value)))
         if value := os.environ.get(environment) or value:
-            found[variable] = value
-    return found
+            defaults[variable] = value
+    return defaults
 
 
 def _find_config() -> Path | None:
@@ -201,4 +201,4 @@ def _find_config() -> Path | None:
     # Ansible ignores the file in a directory where anyone could have put it.
     here = "" if os.stat(".").st_mode & stat.S_IWOTH else "ansible.cfg"
     candidates = (given and os.path.join(given, "ansible.cfg"), given, here, os.path.expanduser("~/.ansible.cfg"))
-    return next((Path(one) for one in (*candidates, SYSTEM_CONFIG) if os.path.isfile(one)), None)
+    return next((Path(path) for path in (*candidates, SYSTEM_CONFIG) if os.path.isfile(path)), None)

@@ -72,9 +72,9 @@ class Source:
         if name == "all":
             return list(self.hosts)
         names = [name] if name in self.groups else []
-        for one in names:  # the list grows: breadth first
-            names += [child for child in self.groups[one].children if child not in names]
-        return list(dict.fromkeys(host for one in names for host in self.groups[one].hosts))
+        for group in names:  # the list grows: breadth first
+            names += [child for child in self.groups[group].children if child not in names]
+        return list(dict.fromkeys(host for group in names for host in self.groups[group].hosts))
 
     def add_group(self, name: str) -> Group:
         self._count(1)
@@ -89,7 +89,7 @@ class Source:
         """Add the hosts of a pattern to a group. Raises PatternError."""
         names, port = expand(pattern), _PORT.fullmatch(pattern)
         self._count(len(names))
-        for name in (one.strip("[]") for one in names):
+        for name in (host.strip("[]") for host in names):
             # As in Ansible, a port after the name counts only where the host is first listed.
             self.hosts.setdefault(name, {"ansible_port": int(port[1])} if port else {}).update(variables)
             self.groups.setdefault(group, Group()).hosts[name] = None
@@ -280,7 +280,7 @@ class Resolver:
     def _from_files(self, directory: str, names: list[str]) -> list[Variables]:
         bases = dict.fromkeys((self._source.path.parent, Path()))
         paths = [path for base in bases for name in names for path in variable_files(base / directory, name)]
-        for path in (one for one in paths if one not in self._files):
+        for path in (file for file in paths if file not in self._files):
             self._files[path] = {}
             try:
                 data = parse_yaml(path, read_text(path))
