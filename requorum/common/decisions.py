@@ -43,36 +43,36 @@ class Decisions:
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:
         """Return the decisions with these `flags`. A flag that this version does not know decides nothing."""
-        found: dict[str, Any] = {}
-        for flag, _, value in (one.partition(" ") for one in flags):
+        decided: dict[str, Any] = {}
+        for flag, _, value in (text.partition(" ") for text in flags):
             match getattr(UNDECIDED, name := _FIELDS.get(flag, ""), None):
                 case bool():
-                    found[name] = True
+                    decided[name] = True
                 case tuple():
-                    found[name] = (*found.get(name, ()), value)
+                    decided[name] = (*decided.get(name, ()), value)
                 case str():
-                    found[name] = value
+                    decided[name] = value
                 case int():
-                    found[name] = parse_size(value)
-        return cls(**found)
+                    decided[name] = parse_size(value)
+        return cls(**decided)
 
     @property
     def flags(self) -> tuple[str, ...]:
         """Each flag with its value, such as `--lost etcd-1`. Journals, plans and markers store this form."""
-        found = []
+        flags = []
         for flag, name in _FIELDS.items():
             if not (value := getattr(self, name)):
                 continue
             match getattr(UNDECIDED, name):
                 case bool():
-                    found.append(flag)
+                    flags.append(flag)
                 case tuple():
-                    found += [f"{flag} {one}" for one in value]
+                    flags += [f"{flag} {argument}" for argument in value]
                 case str():
-                    found.append(f"{flag} {value}")
+                    flags.append(f"{flag} {value}")
                 case int():
-                    found.append(f"{flag} {_format_size(value)}")
-        return tuple(found)
+                    flags.append(f"{flag} {_format_size(value)}")
+        return tuple(flags)
 
     def __or__(self, later: Decisions) -> Decisions:
         """Return both sets of decisions. The later one wins where they contradict each other."""
@@ -98,11 +98,11 @@ UNDECIDED = Decisions()
 
 def parse_size(text: str) -> int:
     """Return the bytes in a size, or 0 if it is invalid. As in coreutils, G and GiB are binary, and GB is decimal."""
-    found = _SIZE.fullmatch(text.strip().upper())
-    if found is None:
+    match = _SIZE.fullmatch(text.strip().upper())
+    if match is None:
         return 0
-    base, power = 1000 if found[3] == "B" else 1024, " KMGT".index(found[2] or " ")
-    return int(Fraction(found[1]) * base**power)
+    base, power = 1000 if match[3] == "B" else 1024, " KMGT".index(match[2] or " ")
+    return int(Fraction(match[1]) * base**power)
 
 
 def _format_size(size: int) -> str:

@@ -152,7 +152,7 @@ def join(words: Iterable[str]) -> str:
 
 
 def _as_printf(word: str) -> str:
-    escaped = re.sub(rb"[^\w./]", lambda found: b"\\%03o" % found[0][0], os.fsencode(word))
+    escaped = re.sub(rb"[^\w./]", lambda match: b"\\%03o" % match[0][0], os.fsencode(word))
     return f"\"$(printf '{escaped.decode()}')\""
 
 

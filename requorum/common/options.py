@@ -67,10 +67,10 @@ class Option:
 
     def values_in(self, arguments: object) -> list[str]:
         """Return its values in parsed arguments or in a request. A switch that is on has one empty value."""
-        found = getattr(arguments, self.attribute, None)
+        given = getattr(arguments, self.attribute, None)
         if not self.value:
-            return [""] if found else []
-        return [] if found is None else list(found) if self.is_repeatable else [str(found)]
+            return [""] if given else []
+        return [] if given is None else list(given) if self.is_repeatable else [str(given)]
 
 
 def _source(name: str, value: str, text: str, **more: Any) -> Option:

@@ -32,15 +32,15 @@ class UndeleteRequest:
         """The words of the command line."""
         values = self.prefixes, self.namespaces, [str(self.revision or "")], [self.backup]
         pairs = (
-            (f"--{name}", one) for name, given in zip(UNDELETE_OPTIONS, values, strict=True) for one in given if one
+            (f"--{name}", word) for name, given in zip(UNDELETE_OPTIONS, values, strict=True) for word in given if word
         )
         return [word for pair in pairs for word in (["=".join(pair)] if pair[1].startswith("-") else pair)]
 
     @property
     def subject(self) -> str:
         """The prefixes and namespaces, for a sentence."""
-        prefixes = (f"the prefix {quote_key(one.encode(errors='surrogateescape'))}" for one in self.prefixes)
-        return ", ".join((*prefixes, *(f"the namespace {one}" for one in self.namespaces)))
+        prefixes = (f"the prefix {quote_key(prefix.encode(errors='surrogateescape'))}" for prefix in self.prefixes)
+        return ", ".join((*prefixes, *(f"the namespace {name}" for name in self.namespaces)))
 
     @property
     def origin(self) -> str:
@@ -130,5 +130,5 @@ def quote_key(key: bytes, limit: int = 200) -> str:
     """Return up to `limit` bytes of a key on one line and in quotes, with escapes for whatever cannot be printed."""
     text = key[:limit].replace(b"\\", b"\\\\").replace(b'"', b'\\"').decode(errors="backslashreplace")
     if not text.isprintable():
-        text = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+        text = "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
     return f'"{text}"{"..." if len(key) > limit else ""}'

@@ -33,7 +33,7 @@ _DEFINITIONS = re.compile(
 def visible(text: str) -> str:
     """Remove ANSI colours and credentials in URLs, and spell out other invisible characters, except newlines and tabs."""
     plain = _COLOUR.sub("", without_credentials(text)).replace("\r\n", "\n")
-    return _INVISIBLE.sub(lambda found: f"⟨U+{ord(found[0]):04X}⟩", plain)
+    return _INVISIBLE.sub(lambda match: f"⟨U+{ord(match[0]):04X}⟩", plain)
 
 
 def shorten(text: str) -> tuple[str, int, str]:

@@ -137,7 +137,7 @@ def without_tabs(text: str) -> str:
     YAML allows tabs between tokens and before comments, and the parsers of OpenShift and Ansible accept them. PyYAML's
     pure Python parser, which is used here for its consistent positions, rejects the whole file.
     """
-    return _SEPARATING_TABS.sub(lambda found: " " * len(found[0]), text)
+    return _SEPARATING_TABS.sub(lambda match: " " * len(match[0]), text)
 
 
 def locate_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderError) -> tuple[int, str]:
@@ -147,5 +147,5 @@ def locate_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderErro
     if error.context in _NOTICED_LATER and error.context_mark:
         return error.context_mark.line + 1, _NOTICED_LATER[error.context]
     mark = error.problem_mark or error.context_mark
-    found = (error.problem or "none").removeprefix("but ").removeprefix("found ")  # as in "but found another document"
-    return mark.line + 1 if mark else 1, _QUOTED.sub(rf"\1 {HIDDEN}", found)
+    fault = (error.problem or "none").removeprefix("but ").removeprefix("found ")  # as in "but found another document"
+    return mark.line + 1 if mark else 1, _QUOTED.sub(rf"\1 {HIDDEN}", fault)

@@ -87,10 +87,10 @@ def variables(
         for key in filter(is_needed, first | other):
             if key not in first or key not in other or first[key].value != other[key].value:
                 raise _version_error(text, path, first.get(key) or other[key])
-    for one in first.values():
-        if not one.is_known and is_needed(one.key):
+    for assignment in first.values():
+        if not assignment.is_known and is_needed(assignment.key):
             raise EnvFileError(
-                f"{path}, line {one.line}: {dialect.value} takes the value of {one.key} from outside this file, "
+                f"{path}, line {assignment.line}: {dialect.value} takes the value of {assignment.key} from outside this file, "
                 "so Requorum cannot determine it. Write the value itself."
             )
     return first
@@ -111,12 +111,12 @@ def edit(
 
     def read(candidate: str) -> list[dict[str, tuple[str, bool]]]:
         readings = _readings(candidate, path, dialect, systemd_version)
-        return [{key: (one.value, one.is_known) for key, one in reading.items()} for reading in readings]
+        return [{key: (variable.value, variable.is_known) for key, variable in reading.items()} for reading in readings]
 
     for key, value in values.items():
-        found = variables(text, path, dialect, is_needed=key.__eq__, systemd_version=systemd_version)
+        assigned = variables(text, path, dialect, is_needed=key.__eq__, systemd_version=systemd_version)
         expected = [reading | {key: (value, True)} for reading in read(text)]
-        for candidate in _candidates(text, found, key, value, dialect):
+        for candidate in _candidates(text, assigned, key, value, dialect):
             try:
                 if read(candidate) == expected:
                     text = candidate
@@ -138,14 +138,14 @@ def quote(value: str, dialect: Dialect) -> str:
     return shlex.quote(value) if dialect is Dialect.SHELL else '"' + re.sub(r'(["\\`$])', r"\\\1", value) + '"'
 
 
-def _candidates(text: str, found: Mapping[str, Assignment], key: str, value: str, dialect: Dialect) -> Iterator[str]:
+def _candidates(text: str, assigned: Mapping[str, Assignment], key: str, value: str, dialect: Dialect) -> Iterator[str]:
     """Yield texts that may assign the value, the smallest change first."""
-    if old := found.get(key):
+    if old := assigned.get(key):
         yield splice(text, old, value)
         yield text[: old.start] + quote(value, dialect) + text[old.end :]
         return
     ending = "\r\n" if text.endswith("\r\n") and dialect is not Dialect.SHELL else "\n"
-    export = "export " if any(one.is_exported for one in found.values()) else ""
+    export = "export " if any(variable.is_exported for variable in assigned.values()) else ""
     complete = text if text.endswith("\n") or not text else text + ending
     for gap in ("", ending):  # a blank line ends a last line that is continued
         yield f"{complete}{gap}{export}{key}={quote(value, dialect)}{ending}"
@@ -158,18 +158,18 @@ def _readings(text: str, path: str, dialect: Dialect, version: int | None) -> li
         versions = [NEWEST_SYSTEMD, _QUOTES_CHANGED, OLDEST_SYSTEMD]
     elif dialect is Dialect.SYSTEMD and version and version < _QUOTES_CHANGED:
         versions.append(_QUOTES_CHANGED)  # a distribution may have backported the change
-    return [{one.key: one for one in assignments(text, path, dialect, each)} for each in versions]
+    return [{variable.key: variable for variable in assignments(text, path, dialect, each)} for each in versions]
 
 
-def _version_error(text: str, path: str, one: Assignment) -> EnvFileError:
-    if one.line > 1 and _is_continued_comment(text.split("\n")[one.line - 2]):
+def _version_error(text: str, path: str, variable: Assignment) -> EnvFileError:
+    if variable.line > 1 and _is_continued_comment(text.split("\n")[variable.line - 2]):
         return EnvFileError(
-            f"{path}, line {one.line - 1}: the comment ends in a backslash, so systemd before version {_COMMENTS_CHANGED} "
-            f"ignores {one.key} in the next line, and later versions do not. Remove the backslash, and also that "
+            f"{path}, line {variable.line - 1}: the comment ends in a backslash, so systemd before version {_COMMENTS_CHANGED} "
+            f"ignores {variable.key} in the next line, and later versions do not. Remove the backslash, and also that "
             "assignment if it is not meant to apply."
         )
     return EnvFileError(
-        f"{path}, line {one.line}: the value of {one.key} depends on the version of systemd, because of a backslash "
+        f"{path}, line {variable.line}: the value of {variable.key} depends on the version of systemd, because of a backslash "
         "between quotes or at the end of a comment. Remove that backslash."
     )
 
@@ -183,11 +183,11 @@ def _read_as_systemd(text: str, path: str, version: int) -> Iterator[Assignment]
     comment = r"[^\r\n]*" if version >= _COMMENTS_CHANGED else r"(?:\\.|[^\r\n])*"
     next_item = re.compile(rf"[#;]{comment}|([^ \t\r\n][^=\r\n]*)(=[ \t]*)?", re.DOTALL)
     at = 0
-    while found := next_item.search(text, at):
-        at = found.end()
-        if found[2]:
+    while match := next_item.search(text, at):
+        at = match.end()
+        if match[2]:
             word = _systemd_value(text, at, path, version)
-            at, key = word.end, found[1].rstrip(" \t")
+            at, key = word.end, match[1].rstrip(" \t")
             if NAME.fullmatch(key):
                 yield Assignment(word.value, word.start, word.end, word.line, word.spans, key)
 
@@ -220,13 +220,13 @@ def _systemd_value(text: str, start: int, path: str, version: int) -> Word:
 
 
 def _read_as_docker(text: str, path: str) -> Iterator[Assignment]:
-    for found in _DOCKER_LINE.finditer(text):
-        key, value = found[1], found[2]
+    for match in _DOCKER_LINE.finditer(text):
+        key, value = match[1], match[2]
         if key.startswith("#") or (not key and value is None):
             continue
         if not key or " " in key or "\t" in key:
-            raise _line_error(text, path, found.start(), "NAME=VALUE or a comment, as Docker requires")
-        start, end = (found.end(1),) * 2 if value is None else found.span(2)
+            raise _line_error(text, path, match.start(), "NAME=VALUE or a comment, as Docker requires")
+        start, end = (match.end(1),) * 2 if value is None else match.span(2)
         spans = tuple((at, at + 1) for at in range(start, end))
         yield Assignment(value or "", start, end, line_at(text, start), spans, key, is_known=value is not None)
 
@@ -251,11 +251,20 @@ def _shell_assignments(text: str, path: str, command: ShellCommand, known: dict[
     visible = dict(known) if is_exported else known  # the arguments of a command are expanded before it runs
     for word in words[is_exported:]:
         if name := _SHELL_NAME.match(text, word.start):
-            one = read_word(text, name.end(), visible)
-            known[name[1]] = one.value
-            if not one.is_known:
+            assigned = read_word(text, name.end(), visible)
+            known[name[1]] = assigned.value
+            if not assigned.is_known:
                 del known[name[1]]
-            yield Assignment(one.value, one.start, one.end, one.line, one.spans, name[1], one.is_known, is_exported)
+            yield Assignment(
+                assigned.value,
+                assigned.start,
+                assigned.end,
+                assigned.line,
+                assigned.spans,
+                name[1],
+                assigned.is_known,
+                is_exported,
+            )
         elif not is_exported or not NAME.fullmatch(word.value):
             raise _line_error(text, path, words[0].start, expected)
 

@@ -31,8 +31,8 @@ def _message_of(line: str) -> str:
     """Return the message of a log record; empty for any other line."""
     if _JSON_RECORD.match(line):
         return ": ".join(_unescape(value) for _, value in _FIELD.findall(line))
-    if found := _TEXT_RECORD.match(line):
-        return found[1]
+    if match := _TEXT_RECORD.match(line):
+        return match[1]
     return line if line.startswith(("panic: ", "flag provided but not defined")) else ""
 
 

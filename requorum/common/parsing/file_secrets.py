@@ -59,10 +59,10 @@ def redact_env_file(text: str) -> str:
     with suppress(env_file.EnvFileError):
         # Old versions read an unclosed quote to the end of the text, so this reading also covers a damaged file.
         for version in (env_file.OLDEST_SYSTEMD, env_file.NEWEST_SYSTEMD):
-            for one in env_file.assignments(text, "", systemd_version=version):
-                _mark_word(marks, text, one, _value_marks(one.key, one.value))
-                if one.key in HARMLESS_VARIABLES or one.value.strip("="):
-                    _show(marks, text.rfind(one.key, 0, one.start), one.start)
+            for variable in env_file.assignments(text, "", systemd_version=version):
+                _mark_word(marks, text, variable, _value_marks(variable.key, variable.value))
+                if variable.key in HARMLESS_VARIABLES or variable.value.strip("="):
+                    _show(marks, text.rfind(variable.key, 0, variable.start), variable.start)
     return _render(text, marks)
 
 
@@ -70,22 +70,22 @@ def redact_unit_file(text: str) -> str:
     """Return a unit file or drop-in with the names of its directives and their harmless values."""
     marks: Marks = {}
     with suppress(unit_file.UnitFileError):
-        for one in unit_file.directives(text, "", env_file.NEWEST_SYSTEMD):
-            is_command = re.fullmatch(r"Exec(?:(?:Start|Stop)(?:Pre|Post)?|Reload|Condition)", one.name)
-            is_known = is_command or one.name in {"Environment", *_HARMLESS_DIRECTIVES}
-            if is_known or (re.fullmatch(r"[A-Z][A-Za-z]+", one.name) and one.value.strip("=")):
-                name_at = text.rfind(one.name, 0, one.start)
+        for directive in unit_file.directives(text, "", env_file.NEWEST_SYSTEMD):
+            is_command = re.fullmatch(r"Exec(?:(?:Start|Stop)(?:Pre|Post)?|Reload|Condition)", directive.name)
+            is_known = is_command or directive.name in {"Environment", *_HARMLESS_DIRECTIVES}
+            if is_known or (re.fullmatch(r"[A-Z][A-Za-z]+", directive.name) and directive.value.strip("=")):
+                name_at = text.rfind(directive.name, 0, directive.start)
                 _show(marks, name_at, text.find("=", name_at) + 1 if name_at >= 0 else name_at)
-            if one.name in _HARMLESS_DIRECTIVES:
-                _mark_word(marks, text, one, _harmless_marks(one.value))
-            elif one.name == "Environment":
-                _mark_arguments(marks, text, unit_file.environment(one))
-            elif one.name in ("Exec", "PodmanArgs"):  # of Quadlet
+            if directive.name in _HARMLESS_DIRECTIVES:
+                _mark_word(marks, text, directive, _harmless_marks(directive.value))
+            elif directive.name == "Environment":
+                _mark_arguments(marks, text, unit_file.environment(directive))
+            elif directive.name in ("Exec", "PodmanArgs"):  # of Quadlet
                 with suppress(unit_file.UnitFileError):
-                    _mark_arguments(marks, text, list(unit_file.words(one)))
+                    _mark_arguments(marks, text, list(unit_file.words(directive)))
             elif is_command:
                 with suppress(unit_file.UnitFileError):
-                    for command in unit_file.commands(one):
+                    for command in unit_file.commands(directive):
                         _mark_arguments(marks, text, [command.executable, *command.arguments])
                         _show(marks, command.executable.start, command.executable.start + len(command.prefix))
     for section in _SECTION.finditer(text):
@@ -143,7 +143,7 @@ def _value_marks(name: str, value: str) -> Marks:
 
 def _harmless_marks(value: str) -> Marks:
     """Mark the beginning and the end that `redact_value` leaves of a value."""
-    value = _REFERENCE.sub(lambda found: "x" * len(found[0]), value)
+    value = _REFERENCE.sub(lambda match: "x" * len(match[0]), value)
     shown = redact_value(value)
     head = common_length(value, shown)
     tail = common_length(value[head:][::-1], shown[head:][::-1])
@@ -176,13 +176,13 @@ def _show(marks: Marks, start: int, end: int) -> None:
 
 def _render(text: str, marks: Marks) -> str:
     """Return the text with a placeholder for each part of a line that is not shown."""
-    for found in re.finditer(r"^[ \t]*([#;])|(\\)\r?$", text, re.MULTILINE):
-        if found[2]:
-            marks[found.start()] = True
+    for match in re.finditer(r"^[ \t]*([#;])|(\\)\r?$", text, re.MULTILINE):
+        if match[2]:
+            marks[match.start()] = True
         else:
-            marks.setdefault(found.start(1), True)
+            marks.setdefault(match.start(1), True)
     parts: list[str] = []
-    for is_shown, group in groupby(enumerate(text), lambda one: one[1] == "\n" or marks.get(one[0], False)):
+    for is_shown, group in groupby(enumerate(text), lambda pair: pair[1] == "\n" or marks.get(pair[0], False)):
         part = "".join(char for _, char in group)
         is_comment = part.strip() and parts and parts[-1].rpartition("\n")[2].strip() in ("#", ";")
         hidden = f" {HIDDEN}" if is_comment else re.sub(r"(?s)\S(?:.*\S)?", HIDDEN, part)

@@ -61,60 +61,60 @@ def has_port(pattern: str) -> bool:
 def remaining(pattern: str, keep: Collection[str]) -> list[str]:
     """Return the fewest patterns, in order, that cover the pattern's hosts in `keep`. Each keeps the port."""
     before, host, after = _split_port(pattern)
-    return [before + found + after for found in _remaining(host, keep)]
+    return [before + part + after for part in _remaining(host, keep)]
 
 
 def _split_port(pattern: str) -> tuple[str, str, str]:
     """Return the text before the host, the host, and the text after it. With a port, the host may be in brackets."""
-    found = _BRACKETED.fullmatch(pattern)
-    if found and not _RANGE.fullmatch(f"[{found['host']}]"):
-        return "[", found["host"], "]" + found["port"]
-    found = _PORT.fullmatch(pattern)
-    return ("", found["host"], f":{found['port']}") if found else ("", pattern, "")
+    match = _BRACKETED.fullmatch(pattern)
+    if match and not _RANGE.fullmatch(f"[{match['host']}]"):
+        return "[", match["host"], "]" + match["port"]
+    match = _PORT.fullmatch(pattern)
+    return ("", match["host"], f":{match['port']}") if match else ("", pattern, "")
 
 
 def _names(pattern: str) -> tuple[str, ...]:
-    found = _range(pattern)
-    if found is None:
+    first_range = _range(pattern)
+    if first_range is None:
         return (pattern,)
     names: list[str] = []
-    for value in found.values:
-        names += _names(found.head + value + found.tail)
+    for value in first_range.values:
+        names += _names(first_range.head + value + first_range.tail)
         if len(names) > MAX_HOSTS:
             raise TooManyHostsError(f"{pattern!r} expands to more than {MAX_HOSTS} hosts")
     return tuple(names)
 
 
 def _remaining(pattern: str, keep: Collection[str]) -> list[str]:
-    found = _range(pattern)
-    if found is None:
+    first_range = _range(pattern)
+    if first_range is None:
         return [pattern] if pattern in keep else []
     patterns: list[str] = []
     consecutive: list[str] = []
-    for value in found.values:
-        one = found.head + value + found.tail
-        if all(name in keep for name in _names(one)):
+    for value in first_range.values:
+        expanded = first_range.head + value + first_range.tail
+        if all(name in keep for name in _names(expanded)):
             consecutive.append(value)
             continue
-        patterns += [found.pattern(consecutive)] if consecutive else []
+        patterns += [first_range.pattern(consecutive)] if consecutive else []
         consecutive = []
-        patterns += _remaining(one, keep)
-    return patterns + ([found.pattern(consecutive)] if consecutive else [])
+        patterns += _remaining(expanded, keep)
+    return patterns + ([first_range.pattern(consecutive)] if consecutive else [])
 
 
 def _range(pattern: str) -> _Range | None:
     is_address = pattern.startswith("[") and pattern.endswith("]") and pattern.count(":") > 2
     if "[" not in pattern or is_address:
         return None
-    found = _RANGE.fullmatch(pattern)
-    if found is None:
+    match = _RANGE.fullmatch(pattern)
+    if match is None:
         raise PatternError(
             f"{pattern!r} has brackets that are not a range. A range is [first:last] or [first:last:step]"
         )
-    first, last, step = found["first"] or "0", found["last"], int(found["step"] or 1)
+    first, last, step = match["first"] or "0", match["last"], int(match["step"] or 1)
     if step == 0:
         raise PatternError(f"{pattern!r} has a step of 0")
-    return _Range(found["head"], _range_values(pattern, first, last, step), step, found["tail"])
+    return _Range(match["head"], _range_values(pattern, first, last, step), step, match["tail"])
 
 
 def _range_values(pattern: str, first: str, last: str, step: int) -> tuple[str, ...]:

@@ -19,8 +19,8 @@ def root_of(text: str, path: str = "") -> yaml.Node:
     try:
         root = compose_config(text)
     except NO_YAML as error:
-        line, found = locate_error(text, error)
-        raise ManifestError(f"{path}, line {line}: expected YAML, found {found}") from None
+        line, fault = locate_error(text, error)
+        raise ManifestError(f"{path}, line {line}: expected YAML, found {fault}") from None
     if not isinstance(root, yaml.MappingNode):
         raise ManifestError(f"{path}, line 1: expected a pod, found no mapping")
     return root
@@ -28,17 +28,17 @@ def root_of(text: str, path: str = "") -> yaml.Node:
 
 def etcd_container(root: yaml.Node, path: str) -> yaml.MappingNode:
     """Return the pod's only container, or else the one called `etcd`. Raises ManifestError."""
-    found: yaml.Node = root
+    node: yaml.Node = root
     for name in ("spec", "containers"):
-        values = [value for key, value in named_values(found) if key == name]
+        values = [value for key, value in named_values(node) if key == name]
         if len(values) != 1:
-            raise unexpected(path, found, f"the field {name}", f"it {len(values)} times")
-        found = values[0]
-    containers = items(found)
+            raise unexpected(path, node, f"the field {name}", f"it {len(values)} times")
+        node = values[0]
+    containers = items(node)
     if len(containers) > 1:
-        containers = [one for one in containers if getattr(child(one, "name"), "value", "") == "etcd"]
+        containers = [container for container in containers if getattr(child(container, "name"), "value", "") == "etcd"]
     if len(containers) != 1:
-        raise unexpected(path, found, "one container, etcd", "none or several")
+        raise unexpected(path, node, "one container, etcd", "none or several")
     container = containers[0]
     if not isinstance(container, yaml.MappingNode):
         raise unexpected(path, container, "a container with keys", "something else")
@@ -59,16 +59,18 @@ def mounts_of(root: yaml.Node, container: yaml.Node, path: str) -> tuple[tuple[s
     try:
         spec = SafeConstructor().construct_document(root)["spec"]
         mounts = SafeConstructor().construct_document(container).get("volumeMounts")
-        host_paths = {one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if one.get("hostPath")}
+        host_paths = {
+            volume["name"]: volume["hostPath"]["path"] for volume in spec.get("volumes") or () if volume.get("hostPath")
+        }
         return tuple(
-            (str(one["name"]), f"{host_paths[one['name']]}/{one.get('subPath') or ''}", str(one["mountPath"]))
-            for one in mounts or ()
-            if one["name"] in host_paths
+            (str(mount["name"]), f"{host_paths[mount['name']]}/{mount.get('subPath') or ''}", str(mount["mountPath"]))
+            for mount in mounts or ()
+            if mount["name"] in host_paths
         )
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
         reason = repr(error) if isinstance(error, KeyError) else type(error).__name__  # the others may quote a value
-        found = f"an invalid one ({reason})"
-        raise unexpected(path, container, "valid Kubernetes volumes in this pod", found) from None
+        fault = f"an invalid one ({reason})"
+        raise unexpected(path, container, "valid Kubernetes volumes in this pod", fault) from None
 
 
 def unexpected(path: str, node: yaml.Node, expected: str, found: str) -> ManifestError:

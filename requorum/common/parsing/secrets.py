@@ -70,8 +70,8 @@ _QUOTES_A_LINE = re.compile(
 def redact_value(value: str) -> str:
     """Return the value of a harmless setting without credentials, and without what follows it, such as a comment."""
     value = without_credentials(value)
-    found = _VALUE.match(value)
-    end = found.end() if found else 0
+    match = _VALUE.match(value)
+    end = match.end() if match else 0
     rest = value[end:].strip()
     if not rest.strip("\"';\\"):  # a stray quote is no secret, and may be what an error is about
         return value
@@ -84,10 +84,10 @@ def redact_assignment(line: str) -> str:
         return line
     if line.lstrip()[0] in "#;":
         return f"{line.lstrip()[0]} {HIDDEN}"
-    found = _ASSIGNMENT.fullmatch(line)
-    if found is None:
+    match = _ASSIGNMENT.fullmatch(line)
+    if match is None:
         return HIDDEN
-    start, name, equals, value = found.groups()
+    start, name, equals, value = match.groups()
     if name in HARMLESS_VARIABLES:
         return f"{start}{name}{equals}{redact_value(value)}"
     # A line of base64 that ends in padding looks like an assignment, and its "name" is the secret.
@@ -126,21 +126,21 @@ def _is_harmless(dashes: str, name: str) -> bool:
 
 
 def _redact_log_line(line: str) -> str:
-    line = _JSON_FIELD.sub(lambda found: found[0] if found[1] in _LOG_FIELDS else f'"{found[1]}":"{HIDDEN}"', line)
-    line = _KEY_VALUE.sub(lambda found: f"{found[1]}{HIDDEN}", line)
-    line = _QUOTES_A_LINE.sub(lambda found: f"{found[1].rstrip()} {HIDDEN}", line)
+    line = _JSON_FIELD.sub(lambda match: match[0] if match[1] in _LOG_FIELDS else f'"{match[1]}":"{HIDDEN}"', line)
+    line = _KEY_VALUE.sub(lambda match: f"{match[1]}{HIDDEN}", line)
+    line = _QUOTES_A_LINE.sub(lambda match: f"{match[1].rstrip()} {HIDDEN}", line)
     line = _REJECTED_VALUE.sub(lambda m: m[0] if _is_harmless(m[2], m[3]) else f"{m[1]}{HIDDEN} for {m[2]}{m[3]}", line)
     at = 0
-    while "=" in line and (found := _NAMED.search(line, at)):
-        at = found.end()
-        if found[2] in HARMLESS_VARIABLES or (found[1] and found[2] in HARMLESS_SETTINGS):
+    while "=" in line and (match := _NAMED.search(line, at)):
+        at = match.end()
+        if match[2] in HARMLESS_VARIABLES or (match[1] and match[2] in HARMLESS_SETTINGS):
             value = _VALUE.match(line, at)
             at = value.end() if value else at
             if line[at:].lstrip().startswith("#"):
                 return f"{line[:at]} {HIDDEN}"
-        elif found[2] in _STATUS_FIELDS or _PEER_URL.match(line, at):
+        elif match[2] in _STATUS_FIELDS or _PEER_URL.match(line, at):
             continue
-        elif found[1] and (value := _FLAG_VALUE.match(line, at)):
+        elif match[1] and (value := _FLAG_VALUE.match(line, at)):
             line = f"{line[:at]}{HIDDEN}{line[value.end() :]}"
         else:
             return f"{line[:at]}{HIDDEN}"

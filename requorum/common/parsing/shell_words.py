@@ -51,7 +51,7 @@ def commands(text: str, variables: Mapping[str, str]) -> Iterator[ShellCommand]:
         while (at := _skip_blanks(text, at)) < len(text) and not _OPERATOR.match(text, at):
             words.append(read_word(text, at, variables))
             at = words[-1].end
-        operator = found[0] if (found := _OPERATOR.match(text, at)) else ""
+        operator = match[0] if (match := _OPERATOR.match(text, at)) else ""
         if words or operator.strip():
             yield ShellCommand(tuple(words), operator, at)
         at += len(operator)
@@ -69,13 +69,13 @@ def read_word(text: str, start: int, variables: Mapping[str, str]) -> ShellWord:
         elif char == "\\" and after and (not quote or after in '"\\`$\n'):
             end += 1
             word.add(after.strip("\n"), at, end)
-        elif found := _VARIABLE.match(text, at):
-            end, value = found.end(), variables.get(found[1] or found[2])
-            is_known &= value is not None and not (found[1] and text.startswith("\\\n", end))
-            word.add(found[0] if value is None else value or (found[4] if found[3] == ":-" else ""), at, end)
-        elif found := _EXPANSION.match(text, at):
-            end, is_known = found.end(), False
-            word.add(found[0], at, end)
+        elif match := _VARIABLE.match(text, at):
+            end, value = match.end(), variables.get(match[1] or match[2])
+            is_known &= value is not None and not (match[1] and text.startswith("\\\n", end))
+            word.add(match[0] if value is None else value or (match[4] if match[3] == ":-" else ""), at, end)
+        elif match := _EXPANSION.match(text, at):
+            end, is_known = match.end(), False
+            word.add(match[0], at, end)
         elif _NESTED.match(text, at) or (char == "$" and not quote and after in ("'", '"')):
             raise ShellSyntaxError(line_at(text, at), "an expansion that only a shell can evaluate")
         else:
@@ -89,5 +89,5 @@ def read_word(text: str, start: int, variables: Mapping[str, str]) -> ShellWord:
 
 
 def _skip_blanks(text: str, at: int) -> int:
-    found = _BLANKS.match(text, at)
-    return found.end() if found else at
+    match = _BLANKS.match(text, at)
+    return match.end() if match else at

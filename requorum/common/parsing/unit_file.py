@@ -60,7 +60,7 @@ def directives(text: str, path: str, systemd_version: int | None = None) -> tupl
     Raises UnitFileError if systemd would refuse the file, or if a directive of `[Service]` depends on the version of
     systemd and `systemd_version` does not settle it.
     """
-    found, section = [], ""
+    parsed, section = [], ""
     for line, follows_continued_comment in _logical_lines(text):
         name, equals, rest = line.value.partition("=")
         name, where = name.strip(_BLANKS), f"{path}, line {line.line}"
@@ -75,7 +75,7 @@ def directives(text: str, path: str, systemd_version: int | None = None) -> tupl
             spans = line.spans[first : first + len(value)]
             start, end = (spans[0][0], spans[-1][1]) if spans else (line.spans[-len(rest) - 1][1],) * 2
             lines = tuple(line_at(text, at) for at, _ in spans)
-            found.append(Directive(value, start, end, line.line, spans, section, name, path, lines))
+            parsed.append(Directive(value, start, end, line.line, spans, section, name, path, lines))
         else:
             continue
         if follows_continued_comment and section == "Service" and (systemd_version or 0) < _COMMENTS_CHANGED:
@@ -83,18 +83,18 @@ def directives(text: str, path: str, systemd_version: int | None = None) -> tupl
                 f"{path}, line {line.line - 1}: the comment ends in a backslash, so old versions of systemd ignore the "
                 "next line, and later versions do not. Remove the backslash, and also that line if it is not meant to apply."
             )
-    return tuple(found)
+    return tuple(parsed)
 
 
-def effective(found: Iterable[Directive], name: str, section: str = "Service") -> tuple[Directive, ...]:
+def effective(all_directives: Iterable[Directive], name: str, section: str = "Service") -> tuple[Directive, ...]:
     """Return the directives of a name after the last empty one, which resets the list.
 
     `found` are the directives of the unit file, followed by those of its drop-ins.
     """
     kept: list[Directive] = []
-    for one in found:
-        if (one.section, one.name) == (section, name):
-            kept = [*kept, one] if one.value else []
+    for directive in all_directives:
+        if (directive.section, directive.name) == (section, name):
+            kept = [*kept, directive] if directive.value else []
     return tuple(kept)
 
 
@@ -127,12 +127,12 @@ def commands(directive: Directive) -> tuple[Command, ...]:
             lines[-1].append(replace(word, value=";", spans=((word.start, word.end),)))
         else:
             lines[-1].append(word)
-    found = []
+    parsed = []
     for first, *rest in filter(None, lines):
         prefix = match[0] if (match := _PREFIX.match(first.value)) else ""
         executable = replace(first, value=first.value[len(prefix) :], spans=first.spans[len(prefix) :])
-        found.append(Command(prefix, executable, tuple(rest["@" in prefix :])))
-    return tuple(found)
+        parsed.append(Command(prefix, executable, tuple(rest["@" in prefix :])))
+    return tuple(parsed)
 
 
 def split_variable(value: str) -> tuple[Word, ...]:
@@ -147,19 +147,19 @@ def _logical_lines(text: str) -> Iterator[tuple[Word, bool]]:
     A comment between continued lines is skipped. Old versions pass it on as arguments, with which etcd does not start.
     """
     line, follows_continued_comment = None, False
-    for found in _LINE.finditer(text, int(text.startswith("\ufeff"))):
-        content = found[1]
+    for match in _LINE.finditer(text, int(text.startswith("\ufeff"))):
+        content = match[1]
         is_continued = (len(content) - len(content.rstrip("\\"))) % 2 == 1
         if content.lstrip(_BLANKS)[:1] in ("#", ";"):
             follows_continued_comment = follows_continued_comment if line else is_continued
             continue
-        line = line or WordBuilder(found.start())
-        for at, char in enumerate(content[:-1] + " " if is_continued else content, found.start()):
+        line = line or WordBuilder(match.start())
+        for at, char in enumerate(content[:-1] + " " if is_continued else content, match.start()):
             line.add(char, at, at + 1)
         if is_continued:
-            line.spans[-1] = (found.end(1) - 1, found.end())
+            line.spans[-1] = (match.end(1) - 1, match.end())
         else:  # the last match is empty, and ends a line that is continued at the end of the file
-            yield line.build(text, found.end(1)), follows_continued_comment
+            yield line.build(text, match.end(1)), follows_continued_comment
             line, follows_continued_comment = None, False
 
 
@@ -188,10 +188,10 @@ def _split(whole: Word, *, has_c_escapes: bool = True) -> Iterator[tuple[Word, b
 
 def _unescape(text: str, at: int) -> tuple[str, int]:
     """Return the character of the escape at an offset, and its end. An unknown escape is returned as it is written."""
-    if found := _ESCAPE.match(text, at):
-        if found[1]:
-            return _ESCAPED.get(found[1], found[1]), found.end()
-        if code := int(found[3], 8) if found[3] else int(found[2] or found[4] or found[5], 16):
-            is_byte = found[2] or found[3]
-            return bytes([code]).decode("utf-8", "surrogateescape") if is_byte else chr(code), found.end()
+    if match := _ESCAPE.match(text, at):
+        if match[1]:
+            return _ESCAPED.get(match[1], match[1]), match.end()
+        if code := int(match[3], 8) if match[3] else int(match[2] or match[4] or match[5], 16):
+            is_byte = match[2] or match[3]
+            return bytes([code]).decode("utf-8", "surrogateescape") if is_byte else chr(code), match.end()
     return text[at : at + 2], at + 2

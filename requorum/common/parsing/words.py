@@ -64,6 +64,6 @@ def splice(text: str, word: Word, value: str) -> str:
     return text[:start] + value[head : len(value) - tail] + text[end:]
 
 
-def common_length(one: str | bytes, other: str | bytes) -> int:
-    shorter = min(len(one), len(other))
-    return next((at for at in range(shorter) if one[at] != other[at]), shorter)
+def common_length(text: str | bytes, other: str | bytes) -> int:
+    shorter = min(len(text), len(other))
+    return next((at for at in range(shorter) if text[at] != other[at]), shorter)

@@ -56,8 +56,8 @@ def _redact_all(scalar: str) -> str:
 
 def _redact_argument(scalar: str) -> str:
     """Return an argument of a container if it is a long flag, with its value only if that is harmless."""
-    found = _LONG_FLAG.fullmatch(scalar)
-    return f"{found[1]}{redact_arguments([found[2]])}{found[1]}" if found else _redact_all(scalar)
+    match = _LONG_FLAG.fullmatch(scalar)
+    return f"{match[1]}{redact_arguments([match[2]])}{match[1]}" if match else _redact_all(scalar)
 
 
 def _redact_in_project(scalar: str) -> str:
