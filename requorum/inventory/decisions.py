@@ -36,7 +36,7 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
 
     hostless = {n for n in typed.lost if can_name_member(n, inventory.host_names) and (members is None or n in members)}
     hostless -= {host.address for host in inventory.etcd.hosts}
-    found = replace(
+    resolved = replace(
         typed,
         lost=tuple(sorted({*resolve("--lost", [name for name in typed.lost if name not in hostless]), *hostless})),
         survivor="".join(resolve("--survivor", [typed.survivor] if typed.survivor else [])),
@@ -47,9 +47,9 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
         faults.append(f"The etcd hosts are: {', '.join(names[:_MAX_LISTED])}{', …' * (len(names) > _MAX_LISTED)}")
         if members:
             faults.append(f"`--lost` also takes these members: {', '.join(sorted(members)[:_MAX_LISTED])}")
-    if faults := faults or list(_contradictions(inventory, found)):
+    if faults := faults or list(_contradictions(inventory, resolved)):
         raise DecisionError("\n".join(faults))
-    return found
+    return resolved
 
 
 def can_name_member(name: str, hosts: Collection[str]) -> bool:
@@ -94,12 +94,12 @@ def _suggest(inventory: Inventory, name: str) -> str:
     return f"Did you mean {' or '.join(closest[:_MAX_LISTED])}?" if closest else ""
 
 
-def _contradictions(inventory: Inventory, found: Decisions) -> Iterator[str]:
-    for flag, names in (("--lost", found.lost), ("--replace", found.replace)):
-        if found.survivor in names:
-            yield f"--survivor and {flag} both name {found.survivor}. The survivor keeps its data, so omit one of them."
-    given_up = {host.name for host in with_decisions(inventory, found).etcd.hosts if host.lost}
-    if given_up.union(found.lost, found.replace).issuperset(inventory.host_names):
+def _contradictions(inventory: Inventory, decided: Decisions) -> Iterator[str]:
+    for flag, names in (("--lost", decided.lost), ("--replace", decided.replace)):
+        if decided.survivor in names:
+            yield f"--survivor and {flag} both name {decided.survivor}. The survivor keeps its data, so omit one of them."
+    given_up = {host.name for host in with_decisions(inventory, decided).etcd.hosts if host.lost}
+    if given_up.union(decided.lost, decided.replace).issuperset(inventory.host_names):
         yield (
             "Every host would be declared lost or replaced, so no data would be kept. Leave out a host that has data. "
             "If none has, use `--restore SNAPSHOT`."

@@ -51,19 +51,19 @@ _TABS_BEFORE_NOTHING = re.compile(r"^[ \t]+(?=#|$)", re.MULTILINE)
 def read(path: Path) -> bytes:
     """Return the file's bytes. Raises InventoryError if it is missing, not a regular file, too large or unreadable."""
     try:
-        found = path.stat()
-        if stat.S_ISDIR(found.st_mode):
+        status = path.stat()
+        if stat.S_ISDIR(status.st_mode):
             raise _file_error(path, "a file", "a directory", "give the path of the inventory file")
-        if not stat.S_ISREG(found.st_mode):
+        if not stat.S_ISREG(status.st_mode):
             # A pipe can be read only once, but workers and a resumed run read the inventory again.
             raise _file_error(
                 path, "a regular file", "a pipe or a device", "save the inventory to a file and give its path"
             )
-        if found.st_size > MAX_BYTES:
+        if status.st_size > MAX_BYTES:
             with path.open("rb") as file:
                 _refuse_ansible_text(path, _decode(file.read(MAX_BYTES)))
             expected = f"at most {MAX_BYTES} bytes and {MAX_HOSTS:,} hosts"
-            raise _file_error(path, expected, f"{found.st_size} bytes", "is this the right file?")
+            raise _file_error(path, expected, f"{status.st_size} bytes", "is this the right file?")
         return path.read_bytes()
     except FileNotFoundError:
         raise _file_error(path, "a file", "no such file", _suggest_file(path)) from None
@@ -140,7 +140,7 @@ def _with_content(loader: yaml.SafeLoader) -> list[yaml.Node]:
 def _scalars(node: yaml.Node) -> list[yaml.Node]:
     if isinstance(node, yaml.ScalarNode):
         return [node]
-    children = [one for pair in node.value for one in pair] if isinstance(node, yaml.MappingNode) else node.value
+    children = [child for pair in node.value for child in pair] if isinstance(node, yaml.MappingNode) else node.value
     return [scalar for child in children for scalar in _scalars(child)]
 
 
@@ -180,7 +180,7 @@ def _open_bracket(loader: yaml.SafeLoader, text: str) -> yaml.Mark | None:
 
 
 def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: yaml.Mark | None) -> InventoryError:
-    found = printable(error.problem or error.context or "something else")
+    fault = printable(error.problem or error.context or "something else")
     mark = error.problem_mark or error.context_mark
     line = mark.line + 1 if mark else 1
     lines = text.splitlines()
@@ -193,7 +193,7 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
         if number <= len(lines) and hints.has_password(lines[number - 1]):
             return InventoryError((password_problem(path, number, _FILE_FIELD),))
     if "\t" in source_line and (
-        "\\t" in found or source_line[: len(source_line) - len(source_line.lstrip())].count("\t")
+        "\\t" in fault or source_line[: len(source_line) - len(source_line.lstrip())].count("\t")
     ):
         return _file_error(path, "spaces", "a tab", "replace tabs with spaces", line)
     # A name that is not followed by a colon and a space is joined to the next line, and the parser reports that line.
@@ -202,12 +202,12 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
             return _file_error(path, "`name: value`", quoted(lines[number - 1].strip()), fix, number)
     for number in (line, line - 1):
         if 0 < number <= len(lines) and (fix := invisible_advice(lines[number - 1].partition("#")[0])):
-            return _file_error(path, "YAML", f"a syntax error ({found})", fix, number)
+            return _file_error(path, "YAML", f"a syntax error ({fault})", fix, number)
     if source_line.lstrip().startswith("```"):
         fix = "remove the lines with ```, which are Markdown"
-    elif "undefined alias" in found:
+    elif "undefined alias" in fault:
         fix = "define it first (`&name`), or quote a value that begins with `*`"
-    elif error.context == "while scanning a quoted scalar" and error.context_mark and "end of stream" in found:
+    elif error.context == "while scanning a quoted scalar" and error.context_mark and "end of stream" in fault:
         line = error.context_mark.line + 1
         fix = f"close the quote that opens here, in column {error.context_mark.column + 1}"
     elif opened and mark and re.match(r"\[\w+:\w+", text[mark.index :]):
@@ -219,12 +219,12 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
     elif opened and error.problem and ("expected ',' or" in error.problem or "stream end" in error.problem):
         # The parser notices an unclosed bracket further down. Point to where it was opened.
         at = "" if line == opened.line + 1 else " at the end" if line > len(lines) else f" in line {line}"
-        found, line = found + at, opened.line + 1
+        fault, line = fault + at, opened.line + 1
         bracket = text[opened.index]
         fix = f"close the `{bracket}` in column {opened.column + 1}, or add the missing comma"
     else:
         fix = "check the indentation, the colon (`name: value`) and open quotes or brackets here and one line above"
-    return _file_error(path, "YAML", f"a syntax error ({found})", fix, line)
+    return _file_error(path, "YAML", f"a syntax error ({fault})", fix, line)
 
 
 def _suggest_file(path: Path) -> str:
@@ -266,15 +266,15 @@ def _for_yaml(text: str) -> str:
 
     No-break spaces, which come from web pages, and tabs that do not indent become spaces.
     """
-    spaced = _TABS_BEFORE_NOTHING.sub(lambda found: " " * len(found[0]), text.replace("\xa0", " "))
+    spaced = _TABS_BEFORE_NOTHING.sub(lambda match: " " * len(match[0]), text.replace("\xa0", " "))
     return _FORBIDDEN.sub(_PLACEHOLDER, without_tabs(spaced) if "\t" in spaced else spaced)
 
 
 def _first_forbidden(line: str) -> tuple[str, str] | None:
     """Return a description of the first character in a line that YAML forbids, and the fix."""
-    found = _FORBIDDEN.search(line)
-    if found is None:
+    match = _FORBIDDEN.search(line)
+    if match is None:
         return None
-    if "\udc80" <= found[0] <= "\udcff":
-        return f"the byte 0x{ord(found[0]) - 0xDC00:02x}", "save the file as UTF-8"
+    if "\udc80" <= match[0] <= "\udcff":
+        return f"the byte 0x{ord(match[0]) - 0xDC00:02x}", "save the file as UTF-8"
     return "a control character", "remove it (`cat -A` shows it)"

@@ -92,19 +92,19 @@ def is_field(name: str) -> bool:
 
 def likely_meant(word: str, known: Sequence[str]) -> str:
     """Return the keyword of which `word` is a likely misspelling, or ""."""
-    folded = {fold(one): one for one in known}
-    swapped = [one for one in folded if sorted(one) == sorted(fold(word))]
+    folded = {fold(keyword): keyword for keyword in known}
+    swapped = [keyword for keyword in folded if sorted(keyword) == sorted(fold(word))]
     near = swapped or difflib.get_close_matches(fold(word), folded, n=1, cutoff=0.8)
     return folded[near[0]] if near else ""
 
 
 def missing_space(text: str) -> str:
     """Return the fix for text such as `lost:true`, which YAML reads as one word, or "" for other text."""
-    found = _NO_SPACE.match(text)
-    if found is None or not is_field(found[1]):
+    match = _NO_SPACE.match(text)
+    if match is None or not is_field(match[1]):
         return ""
-    fault = "a space is missing after the colon" if found[2] == ":" else "YAML has a colon and a space in place of `=`"
-    return f"{fault}: write `{found[1]}: …`"
+    fault = "a space is missing after the colon" if match[2] == ":" else "YAML has a colon and a space in place of `=`"
+    return f"{fault}: write `{match[1]}: …`"
 
 
 @lru_cache(maxsize=256)

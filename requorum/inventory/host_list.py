@@ -101,7 +101,7 @@ def _listed(item: Value, known: tuple[str, ...]) -> Iterator[HostEntry]:
     if entries and not any(map(_resembles_field, entries)):
         yield from _written(item, known)
         return
-    if any(one.is_null and not _resembles_field(key) for key, one in list(entries.items())[:1]):
+    if any(child.is_null and not _resembles_field(key) for key, child in list(entries.items())[:1]):
         item.reject("the fields of a host below its name", "indent them further than the name", "them next to it")
         return
     fields = item.fields(("name", *known), _ALIASES | _NAME_ALIASES) or {}
@@ -110,7 +110,7 @@ def _listed(item: Value, known: tuple[str, ...]) -> Iterator[HostEntry]:
         item.reject("a host with the field 'name'", "add it; only the first line of a host has a dash", "no such field")
     elif (name := named.text("a host name")) is not None:
         field = f"{item.field}[{name}]"
-        fields = {key: replace(one, field=f"{field}.{key}") for key, one in fields.items()}
+        fields = {key: replace(child, field=f"{field}.{key}") for key, child in fields.items()}
         yield HostEntry(name, replace(item, field=field), fields)
 
 

@@ -37,9 +37,9 @@ def read_login(value: Value | None, base_dir: Path, defaults: Ssh) -> Ssh:
     readers: dict[str, Callable[[Value], Any]] = {
         "user": _user,
         "port": Value.port,
-        "identity_file": lambda one: _identity(one, base_dir),
-        "known_hosts": lambda one: _known_hosts(one, base_dir),
-        "sudo": lambda one: one.boolean(_SUDO_FIX, "another value"),
+        "identity_file": lambda field: _identity(field, base_dir),
+        "known_hosts": lambda field: _known_hosts(field, base_dir),
+        "sudo": lambda field: field.boolean(_SUDO_FIX, "another value"),
         "jump_host": _jump_host,
     }
     fields = (value.fields(SSH_FIELDS) if value else None) or {}
@@ -47,9 +47,9 @@ def read_login(value: Value | None, base_dir: Path, defaults: Ssh) -> Ssh:
     return replace(defaults, **{name: setting for name, setting in given.items() if setting is not None})
 
 
-def has_distinct_ports(one: Ssh, other: Ssh) -> bool:
+def has_distinct_ports(login: Ssh, other: Ssh) -> bool:
     """Return whether both ports are set and differ. With port forwarding, one address can then be two machines."""
-    return one.port is not None and other.port is not None and one.port != other.port
+    return login.port is not None and other.port is not None and login.port != other.port
 
 
 def _user(value: Value) -> str | None:

@@ -126,7 +126,10 @@ class Problems:
 
     def error(self) -> InventoryError | None:
         """Return one error with all distinct problems in file order, or None if there are none."""
-        problems = [*(one for one in self._all if one.line not in self._passwords), *self._passwords.values()]
+        problems = [
+            *(problem for problem in self._all if problem.line not in self._passwords),
+            *self._passwords.values(),
+        ]
         if not problems:
             return None
         return InventoryError(tuple(sorted(dict.fromkeys(problems), key=lambda problem: problem.line)))

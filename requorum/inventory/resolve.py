@@ -19,11 +19,11 @@ Resolver = Callable[[str], Collection[str]]
 def resolve_name(name: str) -> tuple[str, ...]:
     """Return the addresses of a name from the system resolver, in its order. Raises OSError if it has none."""
     try:
-        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        records = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except UnicodeError:
         raise socket.gaierror(socket.EAI_NONAME, "it is not a valid host name") from None
     # Unlike the first field of an address, getnameinfo keeps the interface of a link-local one.
-    return tuple(socket.getnameinfo(one[4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0] for one in found)
+    return tuple(socket.getnameinfo(record[4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0] for record in records)
 
 
 def resolve_within(name: str, seconds: float) -> Collection[str]:
@@ -57,11 +57,11 @@ def find_duplicates(
         for address in sorted(map(canonical_address, lookups[target.hostname].result())):
             other = owners.setdefault((address, target.port), host)
             if other is not host:
-                found = f"{quoted(target.hostname)}, which resolves to {address} like {quoted(other.name)} in line {other.line}"
+                clash = f"{quoted(target.hostname)}, which resolves to {address} like {quoted(other.name)} in line {other.line}"
                 expected = "a different machine for every host"
                 fix = "correct one of the two addresses, or their DNS records"
                 field = f"{inventory.field_of(host)}.address"
-                problems.append(InventoryProblem(inventory.path, host.line, field, expected, found, fix))
+                problems.append(InventoryProblem(inventory.path, host.line, field, expected, clash, fix))
                 break
     return tuple(problems)
 
@@ -73,7 +73,7 @@ def _targets(inventory: Inventory) -> dict[str, Settings]:
     """
     hosts = [host for host in (*inventory.etcd.hosts, *inventory.client_hosts) if not host.is_local]
     return {
-        name: found
-        for name, found in look_up(hosts).items()
-        if isinstance(found, Settings) and not found.jumps and found.get("proxycommand") in (None, "none")
+        name: settings
+        for name, settings in look_up(hosts).items()
+        if isinstance(settings, Settings) and not settings.jumps and settings.get("proxycommand") in (None, "none")
     }

@@ -235,18 +235,18 @@ def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[Host, ...] = ()) 
             value = hosts[number - len(known) - 1].value
             require_within_limit(value, number)
             if other := names.get(host.name.lower()):
-                found = f"{quoted(host.name)} a second time; the first is in line {other.line}"
+                clash = f"{quoted(host.name)} a second time; the first is in line {other.line}"
                 if host.name != other.name:
-                    found = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: names are case-insensitive"
-                value.reject("a unique name for every host", "give it its own name, or remove it", found)
-            elif other := next((one for one in sharing if not has_distinct_ports(host.ssh, one.ssh)), None):
-                found = f"{quoted(host.address)}, also used by {quoted(other.name)} in line {other.line}"
+                    clash = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: names are case-insensitive"
+                value.reject("a unique name for every host", "give it its own name, or remove it", clash)
+            elif other := next((earlier for earlier in sharing if not has_distinct_ports(host.ssh, earlier.ssh)), None):
+                clash = f"{quoted(host.address)}, also used by {quoted(other.name)} in line {other.line}"
                 fix = "correct one of them, or remove the duplicate host"
-                value.reject("a unique address for every host", fix, found)
-            elif host.is_local and (other := next((one for one in names.values() if one.is_local), None)):
-                found = f"a second one; the first is {quoted(other.name)} in line {other.line}"
+                value.reject("a unique address for every host", fix, clash)
+            elif host.is_local and (other := next((earlier for earlier in names.values() if earlier.is_local), None)):
+                clash = f"a second one; the first is {quoted(other.name)} in line {other.line}"
                 fix = "keep it only for the host that Requorum runs on"
-                value.reject("at most one host with `connection: local`", fix, found)
+                value.reject("at most one host with `connection: local`", fix, clash)
         names.setdefault(host.name.lower(), host)
         sharing.append(host)
 
@@ -291,8 +291,8 @@ def _rejoin(value: Value | None, hosts: tuple[_Declared, ...]) -> tuple[str, ...
 
 def _find_host(value: Value, name: str, hosts: tuple[_Declared, ...], expected: str) -> _Declared | None:
     """Return the host of this name. A similar name is never suggested, because etcd-1 is no misspelling of etcd-7."""
-    if found := next((host for host in hosts if host.name.lower() == name.lower()), None):
-        return found
+    if named_host := next((host for host in hosts if host.name.lower() == name.lower()), None):
+        return named_host
     if not hosts:
         return None  # already reported
     label = name.lower().partition(".")[0]
@@ -318,14 +318,14 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path)
         return None
     members = {host.name.lower(): host for host in etcd.hosts}
     _check_distinct(tuple(host for host in declared if host.name.lower() not in members), etcd.hosts)
-    found: dict[str, PlainHost] = {}
+    masters: dict[str, PlainHost] = {}
     for host in declared:
         member = members.get(host.name.lower())
         if member is None:
-            found[host.name] = PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local)
+            masters[host.name] = PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local)
             continue
-        if member.name in found:
-            twice = f"{quoted(host.name)} a second time; the first is in line {found[member.name].line}"
+        if member.name in masters:
+            twice = f"{quoted(host.name)} a second time; the first is in line {masters[member.name].line}"
             host.value.reject("each master once", "keep one of them", twice)
         if "address" in host.given and canonical_address(host.address) != canonical_address(member.address):
             fix = "correct one of them, or write {} to use the address in etcd.hosts"
@@ -336,10 +336,10 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path)
         if "ssh" in host.given and host.ssh != member.ssh:
             fix = f"move the SSH settings to line {member.line}, and write {{}} here"
             host.value.reject("the SSH settings that this host has in etcd.hosts", fix, "separate SSH settings")
-        found[member.name] = PlainHost(
+        masters[member.name] = PlainHost(
             member.name, member.address, member.ssh, line=host.line, is_local=member.is_local
         )
-    return HostGroup(tuple(found.values()))
+    return HostGroup(tuple(masters.values()))
 
 
 def _nodes(
@@ -354,9 +354,9 @@ def _nodes(
     for host in declared:
         if host.name in known:
             where = "etcd.hosts" if host.name in members else "masters.hosts"
-            found = f"{quoted(host.name)}, which is in {where}, line {known[host.name].line}"
+            clash = f"{quoted(host.name)}, which is in {where}, line {known[host.name].line}"
             fix = "remove it here: every host in the inventory is checked for Flannel"
-            host.value.reject("a host that runs neither etcd nor a master", fix, found)
+            host.value.reject("a host that runs neither etcd nor a master", fix, clash)
     _check_distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))
     return HostGroup(
         tuple(PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local) for host in declared)

@@ -69,10 +69,10 @@ def current_user() -> str:
 
 def settings_of(host: Host) -> Settings:
     """Return the settings for a host in the inventory. Raises SshConfigError."""
-    found = look_up([host])[host.name]
-    if isinstance(found, SshConfigError):
-        raise found
-    return found
+    settings = look_up([host])[host.name]
+    if isinstance(settings, SshConfigError):
+        raise settings
+    return settings
 
 
 def look_up(hosts: Sequence[Host]) -> dict[str, Settings | SshConfigError]:
@@ -109,10 +109,10 @@ def _effective(name: str, arguments: Sequence[str], deadline: float) -> Options:
                 _shared[key] = _without_placeholder(options)
             except SshConfigError as error:
                 _shared[key] = error
-    found = _shared[key]
-    if isinstance(found, SshConfigError):
-        raise found
-    return found
+    cached = _shared[key]
+    if isinstance(cached, SshConfigError):
+        raise cached
+    return cached
 
 
 def _without_placeholder(options: Options) -> Options:
@@ -130,14 +130,14 @@ def _for_host(host: Host, deadline: float) -> Settings:
     arguments = ["-p", str(host.ssh.port)] if host.ssh.port else []
     user = host.ssh.user
     if user is None:
-        found = _for_either_name(host, arguments, deadline)
-        if found.user == DEFAULT_USER or found.user != current_user():
-            return found
-        pinned = [*arguments, *_pin(found.hostname)] if host.address != host.name else arguments
+        settings = _for_either_name(host, arguments, deadline)
+        if settings.user == DEFAULT_USER or settings.user != current_user():
+            return settings
+        pinned = [*arguments, *_pin(settings.hostname)] if host.address != host.name else arguments
         is_set = any(sets_user(name, pinned, deadline) for name in dict.fromkeys((host.name, host.address)))
-        user = found.user if is_set else DEFAULT_USER
-    found = _for_either_name(host, [*arguments, "-l", user], deadline)
-    return replace(found, user=user)
+        user = settings.user if is_set else DEFAULT_USER
+    settings = _for_either_name(host, [*arguments, "-l", user], deadline)
+    return replace(settings, user=user)
 
 
 def _with_route(settings: Settings, jump_host: str | None) -> Settings:
@@ -172,7 +172,7 @@ def _for_either_name(host: Host, arguments: Sequence[str], deadline: float) -> S
     options: dict[str, tuple[str, ...]] = {}
     for keyword in {*by_name, *by_address}:
         group = _PROXY if keyword in _PROXY else (keyword,)
-        is_common = all(by_name.get(one) == common.get(one) for one in group)
+        is_common = all(by_name.get(option) == common.get(option) for option in group)
         values = _with_name(by_address, host.address, keyword) if is_common else by_name.get(keyword, ())
         if keyword in _KEY_FILES:
             values = tuple(dict.fromkeys((*values, *by_name.get(keyword, ()), *by_address.get(keyword, ()))))
@@ -184,7 +184,9 @@ def _for_either_name(host: Host, arguments: Sequence[str], deadline: float) -> S
 def _with_name(options: Options, name: str, keyword: str) -> tuple[str, ...]:
     """Return the values that were found under `name`, with that name in place of ``%n``."""
     escaped = name.replace("%", "%%")
-    return tuple(re.sub("%.", lambda m: escaped if m[0] == "%n" else m[0], one) for one in options.get(keyword, ()))
+    return tuple(
+        re.sub("%.", lambda m: escaped if m[0] == "%n" else m[0], setting) for setting in options.get(keyword, ())
+    )
 
 
 def _settings(name: str, address: str, port: int | None, options: Mapping[str, tuple[str, ...]]) -> Settings:
@@ -223,6 +225,6 @@ def _jump(behind: Settings, jump: str, more: Iterable[str], deadline: float) -> 
     return _settings(name, name, None, _effective(name, arguments, deadline))
 
 
-def _invalid_jump(behind: Settings, found: str) -> SshConfigError:
+def _invalid_jump(behind: Settings, fault: str) -> SshConfigError:
     advice = f"Correct the ProxyJump in ssh_config. To see how ssh reads it, run:\nssh -G {behind.name}"
-    return SshConfigError("a valid ssh_config", found, advice)
+    return SshConfigError("a valid ssh_config", fault, advice)

@@ -20,14 +20,14 @@ _RESOLVE_SECONDS = 10
 
 def own_addresses() -> set[str]:
     """Return the addresses of this machine's interfaces. Binding would prove nothing where ip_nonlocal_bind is set."""
-    found: set[str] = set()
+    addresses: set[str] = set()
     with suppress(OSError):
         routes = Path("/proc/net/fib_trie").read_text(encoding="ascii")
-        found.update(re.findall(r"-- ([\d.]+)\n(?: +/.*\n)*? +/32 host LOCAL", routes))
+        addresses.update(re.findall(r"-- ([\d.]+)\n(?: +/.*\n)*? +/32 host LOCAL", routes))
     with suppress(OSError):
         rows = Path("/proc/net/if_inet6").read_bytes().splitlines()
-        found.update(str(ipaddress.IPv6Address(int(row[:32], 16))) for row in rows)
-    return found
+        addresses.update(str(ipaddress.IPv6Address(int(row[:32], 16))) for row in rows)
+    return addresses
 
 
 def is_loopback(address: str) -> bool:
@@ -44,7 +44,7 @@ def is_this_machine(address: str) -> bool:
     if address == own_name:
         return True
     with suppress(OSError):
-        resolved = {one.partition("%")[0] for one in resolve_within(address, _RESOLVE_SECONDS) if not is_loopback(one)}
+        resolved = {ip.partition("%")[0] for ip in resolve_within(address, _RESOLVE_SECONDS) if not is_loopback(ip)}
         if resolved:
             return not resolved.isdisjoint(own_addresses())
     return bool(match_host_name(own_name, [address]))

@@ -112,9 +112,9 @@ class Value:
             return text
         return None
 
-    def boolean(self, fix: str = "write true or false", found: str = "") -> bool | None:
+    def boolean(self, fix: str = "write true or false", description: str = "") -> bool | None:
         if self.word not in _BOOLEANS:
-            self._reject_type("true or false", fix, found)
+            self._reject_type("true or false", fix, description)
         return _BOOLEANS.get(self.word)
 
     def port(self) -> int | None:
@@ -130,11 +130,11 @@ class Value:
         text = self.text(expected)
         if text is None:
             return None
-        found = next((one for one in known if hints.fold(one) == hints.fold(text)), None)
-        if found is None:
+        keyword = next((name for name in known if hints.fold(name) == hints.fold(text)), None)
+        if keyword is None:
             meant = hints.likely_meant(text, known)
             self.reject(expected, f"did you mean '{meant}'?" if meant else fix)
-        return found
+        return keyword
 
     def items(self) -> tuple[Value, ...]:
         """Return the items of a list, each with its own line. Any other value is a list of one."""
@@ -156,12 +156,12 @@ class Value:
         spellings = {
             hints.fold(name): field for name, field in (*zip(known, known, strict=True), *(aliases or {}).items())
         }
-        found = self._pairs(self.node, False, spellings, {})
-        for name, value in found.items():
+        pairs = self._pairs(self.node, False, spellings, {})
+        for name, value in pairs.items():
             if name not in known and not name.lower().startswith("x-"):
                 fix = hints.field_advice(name, known) or "correct its name, or remove it"
                 value.reject_key(name, f"one of {', '.join(known)}", fix, f"the unknown field {quoted(name)}")
-        return {name: value for name, value in found.items() if name in known}
+        return {name: value for name, value in pairs.items() if name in known}
 
     def entries(self, *, bracketed: bool = False) -> dict[str, Value]:
         """Return the entries of a mapping in file order, with merge keys (`<<`) resolved.
@@ -187,8 +187,8 @@ class Value:
             name = spellings.get(hints.fold(written), written) if spellings else written
             field = self._child_field(written, bracketed)
             if name in lines:
-                found = f"{quoted(name)} a second time; the first is in line {lines[name]}"
-                self.problems.add(line, field, "each name once in a mapping", found, "keep one of them")
+                duplicate = f"{quoted(name)} a second time; the first is in line {lines[name]}"
+                self.problems.add(line, field, "each name once in a mapping", duplicate, "keep one of them")
             elif is_merge:
                 for source in child.value if _is_list(child) else [child]:
                     if _is_mapping(source):
@@ -202,7 +202,7 @@ class Value:
             lines.setdefault(name, line)
         cache[id(node)] = {
             **own,
-            **{name: replace(one, is_merged=True) for name, one in merged.items() if name not in own},
+            **{name: replace(child, is_merged=True) for name, child in merged.items() if name not in own},
         }
         return cache[id(node)]
 
