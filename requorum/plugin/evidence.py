@@ -88,13 +88,13 @@ class Evidence:
                     f"Run {directory.name} is too large to render now. Run later:\n{_advised('report', directory)}"
                 )
                 return
-            found, written = render_missing(directory)
+            verification, written = render_missing(directory)
         except StillRunningError:
             return
         except (OSError, RenderError, NotARunError) as error:
             self._warn(_unwritten_report(directory, error))
             return
-        if found.journal.records and not written:
+        if verification.journal.records and not written:
             self._warn(
                 f"Run {directory.name} does not match its records. For details, run:\n{_advised('verify', directory)}"
             )

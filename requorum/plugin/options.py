@@ -128,7 +128,7 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
                 "Only options may follow `--`. If it is an inventory, give it with -i.",
             )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
-    if ours := [one.flag for one in OPTIONS.values() if one.needs_path and one.values_in(option)]:
+    if ours := [known.flag for known in OPTIONS.values() if known.needs_path and known.values_in(option)]:
         raise usage_error(
             f"{ours[0]} was given, but no path says what to run.",
             "Use `pytest runbook/ ...` to recover the cluster, or `pytest checks/ ...` to check it.",
@@ -168,9 +168,9 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        refused = [one for one in OPTIONS.values() if not one.is_accepted_by("check")]
+        refused = [known for known in OPTIONS.values() if not known.is_accepted_by("check")]
         refused += DECISIONS if is_fleet(config) else ()
-        if given := [one.flag for one in refused if one.values_in(option)]:
+        if given := [known.flag for known in refused if known.values_in(option)]:
             raise usage_error(
                 f"{given[0]} applies only to {invocation.name('recovery')}.",
                 f"{invocation.name('checks')} never changes anything.",
@@ -266,7 +266,9 @@ def plain_request(config: pytest.Config) -> Request:
     interpreted = ("inventory", "restore", "to_revision", "undelete")
     names = {field.name for field in fields(Request)} & {option.attribute for option in OPTIONS.values()}
     values = {name: getattr(config.option, name) for name in names if name not in interpreted}
-    return Request(typed=invocation.current().typed, **{name: one for name, one in values.items() if one is not None})
+    return Request(
+        typed=invocation.current().typed, **{name: given for name, given in values.items() if given is not None}
+    )
 
 
 def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
@@ -341,7 +343,9 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
     differences = tuple(sorted(set(config.option.accept_difference or ())))
     if unknown := [kind for kind in differences if kind not in DIFFERENCES]:
         raise DecisionError(f"--accept-difference needs one of {', '.join(DIFFERENCES)}. Found {quoted(unknown[0])}.")
-    typed = Decisions.parse(f"{one.flag} {value}" for one in DECISIONS for value in one.values_in(config.option))
+    typed = Decisions.parse(
+        f"{option.flag} {value}" for option in DECISIONS for value in option.values_in(config.option)
+    )
     return replace(typed, lost=lost, survivor="".join(survivor), replace=replaced, quota=quota, differences=differences)
 
 

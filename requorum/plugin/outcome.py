@@ -126,7 +126,7 @@ def describe_step_changes(journal: Journal, step: str) -> str:
     log = ChangeLog(records)
     if log.unresolved:
         return "\n  ".join(
-            ["It is unknown whether this was applied:", *(title_of(one.shown) for one in log.unresolved)]
+            ["It is unknown whether this was applied:", *(title_of(change.shown) for change in log.unresolved)]
         )
     if applied := sum(change.result not in ("held", "unknown") for change in log.changes):
         return f"This step had applied {plural(applied, 'change')}. None was left half done."
@@ -235,7 +235,7 @@ def _unsuccessful(
         return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:
         why = next(
-            filter(None, (one.explain_refusal() for one in cluster_of(run).procedures.all)),
+            filter(None, (procedure.explain_refusal() for procedure in cluster_of(run).procedures.all)),
             "It is not safe to continue.",
         )
         return "refused", REFUSED, [why, UNCHANGED]

@@ -53,9 +53,11 @@ def prepare(config: pytest.Config, request: Request, inventories: Sequence[Inven
         return
     try:
         known = credentials.current().etcd_passwords
-        collect_passwords(auth for one in inventories if (auth := one.etcd.auth) and auth.password_source not in known)
+        collect_passwords(
+            auth for inventory in inventories if (auth := inventory.etcd.auth) and auth.password_source not in known
+        )
         credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
-        prepare_logins([host for one in inventories for host in (*one.etcd.hosts, *one.client_hosts)])
+        prepare_logins([host for inventory in inventories for host in (*inventory.etcd.hosts, *inventory.client_hosts)])
     except credentials.CredentialsError as error:
         raise options.usage_error(str(error), "Nothing was changed.") from None
 

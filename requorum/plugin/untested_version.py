@@ -18,8 +18,8 @@ UNTESTED_ADVICE = (
 def untested_version_note(run: BaseRun) -> str:
     """Return a sentence that names the hosts with an untested etcd version; empty if there are none."""
     hosts = {version: names for version, names in cluster_of(run).versions().items() if capabilities(version).untested}
-    found = "; ".join(f"{version} on {', '.join(names)}" for version, names in hosts.items())
-    return f"Requorum has not been rehearsed with this version of etcd: {found}." if hosts else ""
+    versions = "; ".join(f"{version} on {', '.join(names)}" for version, names in hosts.items())
+    return f"Requorum has not been rehearsed with this version of etcd: {versions}." if hosts else ""
 
 
 def check_version(run: BaseRun, *, will_change: bool) -> str:

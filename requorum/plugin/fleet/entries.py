@@ -85,7 +85,7 @@ def read_entries(given: list[str], start: Path) -> list[Entry]:
             continue
         try:
             names = sorted(
-                one.name for one in (start / path).iterdir() if one.suffix in SUFFIXES and one.name[0] != "."
+                file.name for file in (start / path).iterdir() if file.suffix in SUFFIXES and file.name[0] != "."
             )
         except OSError as error:
             entries.append(Entry(path, output=f"{path} cannot be listed: {error.strerror}."))
@@ -100,7 +100,7 @@ def read_entries(given: list[str], start: Path) -> list[Entry]:
 def _read(path: str, start: Path, earlier: list[Entry]) -> Entry:
     try:
         inventory = load(start / path)
-        if first := next((one for one in earlier if one.inventory and one.name == inventory.cluster), None):
+        if first := next((entry for entry in earlier if entry.inventory and entry.name == inventory.cluster), None):
             twice = f"More than one inventory describes cluster {first.name}. Only {first.path} was checked."
             return Entry(path, output=f"{twice}\nGive each cluster once, and under a name of its own.")
         if (auth := inventory.etcd.auth) and auth.password_source not in current().etcd_passwords:

@@ -55,7 +55,7 @@ def _essence(text: str, host: str, hosts: Collection[str]) -> str:
 
 def merge_problems(problems: Iterable[Problem]) -> tuple[Problem, ...]:
     """Return each problem once, with all its hosts in `host`, and without its remedy."""
-    by_code = grouped((one.code, (one.host, one.summary)) for one in problems)
+    by_code = grouped((problem.code, (problem.host, problem.summary)) for problem in problems)
     return tuple(Problem(code, *merged) for code, pairs in by_code.items() for merged in merge_alike(pairs))
 
 
@@ -63,9 +63,15 @@ def merge_advice(texts: Iterable[tuple[str, str]], problems: Sequence[Problem]) 
     """Return each piece of advice once. `texts` has each with the host of its step, and includes the problems' remedies."""
     pairs: list[tuple[str, str]] = []
     for host, text in texts:
-        owners = [one for one in problems if one.remedy and one.remedy in (text, re.sub(r"\A.*?:\s", "", text))]
-        pairs += [(one.host, one.remedy) for one in owners] or [("" if host == CONTROL_NODE_LABEL else host, text)]
-    everywhere = {*(host for host, _ in pairs), *(one.host for one in problems)} - {""}
+        owners = [
+            problem
+            for problem in problems
+            if problem.remedy and problem.remedy in (text, re.sub(r"\A.*?:\s", "", text))
+        ]
+        pairs += [(owner.host, owner.remedy) for owner in owners] or [
+            ("" if host == CONTROL_NODE_LABEL else host, text)
+        ]
+    everywhere = {*(host for host, _ in pairs), *(problem.host for problem in problems)} - {""}
     advice = []
     for hosts, text in merge_alike(pairs):
         # A host's name in a value, such as a member list, does not say whom the advice is for.
@@ -86,7 +92,11 @@ def merge_tasks(tasks: Iterable[str], hosts: Collection[str]) -> list[str]:
 
 def with_alike(failure: Failure, failures: Iterable[Failure]) -> Failure:
     """Return a failure with the problems and the advice of all hosts on which its phase failed in the same way."""
-    same = [one for one in failures if (one.expected, one.codes) == (failure.expected, failure.codes)]
-    problems = [problem for one in same for problem in one.problems]
-    advice = merge_advice(((one.host, text) for one in same for text in one.next_steps), problems)
+    same = [
+        candidate
+        for candidate in failures
+        if (candidate.expected, candidate.codes) == (failure.expected, failure.codes)
+    ]
+    problems = [problem for alike in same for problem in alike.problems]
+    advice = merge_advice(((alike.host, text) for alike in same for text in alike.next_steps), problems)
     return replace(failure, problems=merge_problems(problems), next_steps=advice)

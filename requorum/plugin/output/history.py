@@ -34,25 +34,27 @@ def describe_history(
 
     The command for the revision `repeated` names its base, so that it differs from the one that made the present cluster.
     """
-    reaches = sorted(reaches, key=lambda one: not one.is_current)
-    found = _find_deletions(reaches, prefix)
-    shown = _with_suspects(found[:limit])
-    blocks = [*map(_range, reaches), *(_deletion(*one, repeated, advice) for one in shown)]
-    if not any(one.is_current for one in reaches):
+    reaches = sorted(reaches, key=lambda reach: not reach.is_current)
+    deletions = _find_deletions(reaches, prefix)
+    shown = _with_suspects(deletions[:limit])
+    blocks = [*map(_range, reaches), *(_deletion(*deletion, repeated, advice) for deletion in shown)]
+    if not any(reach.is_current for reach in reaches):
         blocks.append(labelled("warning", _NO_PRESENT.format(advice.naming)))
-    if not found:
+    if not deletions:
         which = f" with the prefix {quote_key(prefix)}" if prefix else ""
         blocks.append(labelled("deleted", f"No key{which} was deleted in these revisions."))
-        if all(one.timeline.first_revision > 1 for one in reaches):
+        if all(reach.timeline.first_revision > 1 for reach in reaches):
             blocks.append(labelled("next", _OLDER.format(advice.naming)))
     else:
         notes = [f"Returning to a revision undoes every later write, to any key. {advice.safeguard}"]
-        if any(_undelete_command(*one, advice) for one in found[:limit]):
+        if any(_undelete_command(*deletion, advice) for deletion in deletions[:limit]):
             notes.insert(0, "An undelete writes only the missing keys, while the cluster keeps serving.")
-        if any(_get_command(*one, advice) for one in found[:limit]):
+        if any(_get_command(*deletion, advice) for deletion in deletions[:limit]):
             notes.insert(0, "`get` needs no restore. It prints the old values, unless you give `--keys-only`.")
-        if len(found) > limit:
-            notes.append(f"This shows {limit} of {len(found)} deletions. Use `--prefix` or `--limit` to see others.")
+        if len(deletions) > limit:
+            notes.append(
+                f"This shows {limit} of {len(deletions)} deletions. Use `--prefix` or `--limit` to see others."
+            )
         blocks.append(labelled("note", *notes))
     return "\n\n".join(blocks)
 
@@ -61,17 +63,17 @@ def history_fields(
     reaches: Sequence[Reach], prefix: bytes, limit: int, repeated: int | None, advice: Advice
 ) -> dict[str, object]:
     """Return what `describe_history` shows, as JSON fields."""
-    reaches = sorted(reaches, key=lambda one: not one.is_current)
-    found = _find_deletions(reaches, prefix)
+    reaches = sorted(reaches, key=lambda reach: not reach.is_current)
+    all_deletions = _find_deletions(reaches, prefix)
     ranges = [
         {
-            "first": one.timeline.first_revision,
-            "last": one.timeline.last_revision,
-            "current": one.is_current,
-            "base": one.base.source,
-            "wal": one.entries.label,
+            "first": reach.timeline.first_revision,
+            "last": reach.timeline.last_revision,
+            "current": reach.is_current,
+            "base": reach.base.source,
+            "wal": reach.entries.label,
         }
-        for one in reaches
+        for reach in reaches
     ]
     deletions = [
         {
@@ -87,34 +89,37 @@ def history_fields(
             "possibly_related_keys": len(_keys_of(suspects)),
             "wider_undelete_command": _undelete_command(group, reach, restore, advice, suspects) if suspects else "",
         }
-        for group, reach, restore, suspects in _with_suspects(found[:limit])
+        for group, reach, restore, suspects in _with_suspects(all_deletions[:limit])
     ]
-    return {"ranges": ranges, "deletions": deletions, "deletion_count": len(found)}
+    return {"ranges": ranges, "deletions": deletions, "deletion_count": len(all_deletions)}
 
 
 def _find_deletions(reaches: Sequence[Reach], prefix: bytes) -> list[tuple[DeletionGroup, Reach, str | None]]:
-    found: list[tuple[DeletionGroup, Reach, str | None]] = []
+    deletions: list[tuple[DeletionGroup, Reach, str | None]] = []
     for at, reach in enumerate(reaches):
         # Without a bump, two histories use the same numbers, and `--to-revision` chooses the earlier in this list.
-        earlier = [one.timeline for one in reaches[:at]]
-        found += [
+        earlier = [prior.timeline for prior in reaches[:at]]
+        deletions += [
             (group, reach, reach.restore_for(group.before, reaches[:at]))
             for group in group_deletions(reach.timeline, prefix)
-            if not reach.is_current or not any(group.before in one and group.last in one for one in earlier)
+            if not reach.is_current
+            or not any(group.before in timeline and group.last in timeline for timeline in earlier)
         ]
-    found = [deletion for deletion in found if not deletion[0].common_prefix.startswith(PROBE.encode())]
+    deletions = [deletion for deletion in deletions if not deletion[0].common_prefix.startswith(PROBE.encode())]
     # Leases end all the time, so they must not push a mistake off the list.
-    found.sort(key=lambda one: (one[0].by_lease, -one[0].count, -one[0].last))
-    return found
+    deletions.sort(key=lambda deletion: (deletion[0].by_lease, -deletion[0].count, -deletion[0].last))
+    return deletions
 
 
 def _with_suspects(
-    found: Sequence[tuple[DeletionGroup, Reach, str | None]],
+    deletions: Sequence[tuple[DeletionGroup, Reach, str | None]],
 ) -> list[tuple[DeletionGroup, Reach, str | None, list[DeletionGroup]]]:
     """Add the deletions that may belong to each, whatever their prefix."""
-    timelines = {id(reach): reach.timeline for group, reach, _ in found if any(one.links for one in group.roots)}
+    timelines = {id(reach): reach.timeline for group, reach, _ in deletions if any(root.links for root in group.roots)}
     groups = {name: group_deletions(timeline) for name, timeline in timelines.items()}
-    return [(group, reach, restore, find_suspects(group, groups.get(id(reach), ()))) for group, reach, restore in found]
+    return [
+        (group, reach, restore, find_suspects(group, groups.get(id(reach), ()))) for group, reach, restore in deletions
+    ]
 
 
 def _keys_of(groups: Sequence[DeletionGroup]) -> list[bytes]:
@@ -158,7 +163,9 @@ def _undelete_command(
     if advice is not RECOVERY or restore is None or not reach.is_current or group.by_lease:
         return ""
     choice = choose(group, others)
-    prefixes, namespaces = (tuple(map(_printable_start, one)) for one in (choice.prefixes, sorted(choice.namespaces)))
+    prefixes, namespaces = (
+        tuple(map(_printable_start, names)) for names in (choice.prefixes, sorted(choice.namespaces))
+    )
     request = UndeleteRequest(prefixes, namespaces)
     if not request.arguments or "" in prefixes or choice.revision not in reach.timeline:
         return ""
@@ -205,7 +212,7 @@ def _undelete_notes(group: DeletionGroup, reach: Reach) -> list[str]:
 
 
 def _warning(suspects: Sequence[DeletionGroup], command: str) -> str:
-    keys, first, last = _keys_of(suspects), suspects[0].first, max(one.last for one in suspects)
+    keys, first, last = _keys_of(suspects), suspects[0].first, max(group.last for group in suspects)
     text = (
         "Some values are encrypted, so Requorum cannot tell whether this deletion includes "
         f"{plural(len(keys), 'other key')}, deleted {_when(first, last)}:"

@@ -49,11 +49,13 @@ def blocking_problems(run: BaseRun) -> tuple[Problem, ...]:
 def unshown_refusal(run: BaseRun, is_shown: Callable[[str], bool]) -> list[str]:
     """Return the blocking problems and their advice, except for what a failure block has shown."""
     refusal = cluster_of(run).procedures.leading.refusal
-    found = blocking_problems(run)
-    unshown = [one for one in merge_problems(found) if not (is_shown(one.headline) or is_shown(one.summary))]
-    problems = [f"[{one.code}] {one.headline}" for one in unshown]
-    shown = tuple(one.remedy for one in found if is_shown(one.remedy))
-    merged = merge_advice((("", text) for text in (refusal.advice if refusal else ())), found)
+    blocking = blocking_problems(run)
+    unshown = [
+        problem for problem in merge_problems(blocking) if not (is_shown(problem.headline) or is_shown(problem.summary))
+    ]
+    problems = [f"[{problem.code}] {problem.headline}" for problem in unshown]
+    shown = tuple(problem.remedy for problem in blocking if is_shown(problem.remedy))
+    merged = merge_advice((("", text) for text in (refusal.advice if refusal else ())), blocking)
     advice = [text for text in merged if not (is_shown(text) or text.endswith(shown))]
     return [labelled(label, *messages) for label, messages in (("reason", problems), ("next", advice)) if messages]
 
@@ -103,7 +105,7 @@ def cluster_state(run: BaseRun, ended: Ended, final: Diagnosis | None, stated_lo
     if ended.survivor and run.acts:
         lines.append(labelled("survivor", ended.survivor))
     if ended.result == "recovered":
-        lines += [labelled(*item) for one in procedures.active for item in one.results()]
+        lines += [labelled(*item) for procedure in procedures.active for item in procedure.results()]
     if ended.result == "recovered" and (bump := run.bump) and bump.task not in ended.by_hand:
         lines.append(labelled("revision", bump.result.partition("\n")[0]))  # the rest is a manual task
     diagnosis = run.current_diagnosis

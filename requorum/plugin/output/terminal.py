@@ -177,7 +177,7 @@ class Follower:
         return "" if planned and planned.host == change.host else f"on {display_name(change.host)}: "
 
     def _status(self, record: StepEnded) -> str:
-        if record.outcome == "interrupted" and any(one.step == record.step for one in self._log.unresolved):
+        if record.outcome == "interrupted" and any(change.step == record.step for change in self._log.unresolved):
             return "UNKNOWN"
         status = _STATUS.get(record.outcome, record.outcome)
         return _DRY_RUN_STATUS.get(self._mode, status) if record.outcome == "passed" else status
@@ -307,7 +307,9 @@ class BriefFollower(Follower):
                 self._begin_wait(record, f"`{title_of(record.shown)}`")
             case ChangeEnded():
                 self._waits.pop(record.step, None)
-                step.changed.update([record.host], (one.host for one in step.hosts if one.step == record.step))
+                step.changed.update(
+                    [record.host], (planned.host for planned in step.hosts if planned.step == record.step)
+                )
             case PhaseEnded():
                 self._waits.pop(record.step, None)
             case Noted() if record.topic not in SHOWN_ELSEWHERE:
@@ -386,4 +388,4 @@ class BriefFollower(Follower):
 
 def _names(step: _Step, hosts: Collection[str]) -> str:
     """Return these hosts in the order of the plan. The control node is not named."""
-    return ", ".join(one.host for one in step.hosts if one.host in hosts and one.host != CONTROL_NODE)
+    return ", ".join(planned.host for planned in step.hosts if planned.host in hosts and planned.host != CONTROL_NODE)

@@ -84,7 +84,7 @@ class Approval:
         if self._approved:
             run.approved_plan, run.approved_survivor = self._approved.sha256, self._approved.plan.basis.survivor
             run.approved_steps = frozenset(change.step for change in self._approved.plan.changes)
-            run.approved_changes = frozenset(line for one in self._approved.plan.changes for line in one.change)
+            run.approved_changes = frozenset(line for planned in self._approved.plan.changes for line in planned.change)
 
     def require(self, sites: SiteCollection | None) -> None:
         """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""

@@ -68,7 +68,7 @@ def on_resume(planned: Basis, now: Basis) -> list[str]:
         lines += _diff("The flags", planned.decisions, now.decisions)
     if not was_to_force:
         kept = {line.partition(" ")[0] for line in planned.members} - set(planned.removals)
-        lines += [f"Member {one} would be removed. The plan keeps it." for one in now.removals if one in kept]
+        lines += [f"Member {member} would be removed. The plan keeps it." for member in now.removals if member in kept]
     return [*lines, *_site_files(planned, now)]
 
 
@@ -89,7 +89,9 @@ def _snapshot(planned: Basis, now: Basis) -> list[str]:
 def in_changes(planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -> list[str]:
     """Return the changes that differ, by step, as a diff from the plan to the present."""
     before, after = _by_step(planned), _by_step(now)
-    titles = {one.step: f"Step {one.number} ({one.title}) on {_step_host(one)}" for one in (*planned, *now)}
+    titles = {
+        change.step: f"Step {change.number} ({change.title}) on {_step_host(change)}" for change in (*planned, *now)
+    }
     lines = []
     for step, title in titles.items():
         old, new = before.get(step, []), after.get(step, [])
@@ -104,10 +106,10 @@ def in_changes(planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -
 
 def _by_step(changes: Sequence[PlannedChange]) -> dict[str, list[str]]:
     steps: dict[str, list[str]] = {}
-    for one in changes:
-        first, *rest = one.change or [""]
-        where = "" if display_name(one.host) == _step_host(one) else f"on {display_name(one.host)}: "
-        steps.setdefault(one.step, []).extend([where + first, *rest])
+    for planned in changes:
+        first, *rest = planned.change or [""]
+        where = "" if display_name(planned.host) == _step_host(planned) else f"on {display_name(planned.host)}: "
+        steps.setdefault(planned.step, []).extend([where + first, *rest])
     return steps
 
 

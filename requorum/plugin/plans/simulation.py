@@ -37,7 +37,7 @@ def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
     """Return the journal of a simulation of this run. Raises SimulationError."""
     simulated = copy.copy(run)
     simulated.mode = "plan"
-    code = _CHILD.format(path=sys.path, arguments=[str(one) for one in config.invocation_params.args])
+    code = _CHILD.format(path=sys.path, arguments=[str(word) for word in config.invocation_params.args])
     try:
         with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
             journal = Journal(Path(directory) / "journal.jsonl")

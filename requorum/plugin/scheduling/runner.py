@@ -388,17 +388,17 @@ class StepRunner:
     def _fixture_failure(self, item: pytest.Item, when: str, error: BaseException) -> Failure:
         """Record that a fixture of a site step failed, and return the failure."""
         step, host = step_id(item.nodeid), host_of(item)
-        found = unique([describe_error(error), locate_error(error, self.run.inventory.steps)])
+        details = unique([describe_error(error), locate_error(error, self.run.inventory.steps)])
         expected = f"the {when} of its fixtures succeeds"
         effect: Effect = "nothing changed"
         with suppress(JournalError):  # the failure still reaches the terminal
             records = (entry.record for entry in self.run.journal.entries())
             if any(isinstance(record, ChangeIntended) and record.step == step for record in records):
                 effect = "changed, but not as required"
-            self._record_end(item.nodeid, "failed", "\n".join([f"{effect}: expected {expected}; found:", *found]))
+            self._record_end(item.nodeid, "failed", "\n".join([f"{effect}: expected {expected}; found:", *details]))
         phase: Phase = "precondition" if when == "setup" else "postcondition"
         shown_host = CONTROL_NODE_LABEL if host == CONTROL_NODE else host
-        return Failure(phase, effect, shown_host, expected, found, (FIX_AND_RERUN,))
+        return Failure(phase, effect, shown_host, expected, details, (FIX_AND_RERUN,))
 
     def _may_be_left_out(self, item: pytest.Item) -> bool:
         """Return whether a mark, a fixture or a plugin may skip the item. A recovery must start each of its own steps."""

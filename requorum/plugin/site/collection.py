@@ -60,7 +60,7 @@ class SiteCollection:
             registered = {}
             for directory, conftest in site.conftests.items():
                 hooks = registered[directory] = ModuleType(f"{conftest.__name__}.hooks")
-                vars(hooks).update({name: one for name, one in vars(conftest).items() if name.startswith("pytest_")})
+                vars(hooks).update({name: hook for name, hook in vars(conftest).items() if name.startswith("pytest_")})
                 manager._conftest_plugins.add(hooks)
                 try:
                     with site.importer.activated():
@@ -80,7 +80,7 @@ class SiteCollection:
         with site.importer.activated() if site else nullcontext():
             report = yield
         if collector is collector.session and report.passed:
-            report.result.extend(site_node(collector, one, one.root) for one in self.sites)
+            report.result.extend(site_node(collector, site, site.root) for site in self.sites)
         elif site and not report.passed:
             error = report.call.excinfo.value
             self._errors += [locate_error(error, [site.root]) or f"At {collector.path}", describe_error(error)]
@@ -129,8 +129,10 @@ class SiteCollection:
 
     def left_out(self, collected: Sequence[pytest.Function]) -> list[str]:
         """Return the site's tests that pytest did not collect."""
-        found = {key_of(item) for item in collected}
-        return [f"{file}::{name}" for site in self.sites for file, name in site.steps if (file, name) not in found]
+        collected_keys = {key_of(item) for item in collected}
+        return [
+            f"{file}::{name}" for site in self.sites for file, name in site.steps if (file, name) not in collected_keys
+        ]
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:

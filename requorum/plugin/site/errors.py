@@ -32,8 +32,8 @@ def is_site_file(file: str, directories: Sequence[Path]) -> bool:
 def describe_error(error: BaseException) -> str:
     """Return what went wrong, with secrets redacted."""
     if isinstance(error, AssertionError):
-        found = assertion_message(error)
-        return "The assertion is false." if found in ("no", "none", "nothing") else recorded_errors(found)
+        assertion = assertion_message(error)
+        return "The assertion is false." if assertion in ("no", "none", "nothing") else recorded_errors(assertion)
     if isinstance(error, (SiteError, pytest.fail.Exception)):
         return redact(str(error))
     message = error.msg if isinstance(error, SyntaxError) else str(error)
@@ -42,7 +42,7 @@ def describe_error(error: BaseException) -> str:
 
 def locate_error(error: BaseException, directories: Sequence[Path]) -> str:
     """Return the innermost place in site code that the error passed through, and its code; empty if there is none."""
-    frames = [(one.filename, one.lineno, one.line) for one in traceback.extract_tb(error.__traceback__)]
+    frames = [(frame.filename, frame.lineno, frame.line) for frame in traceback.extract_tb(error.__traceback__)]
     if isinstance(error, SyntaxError) and error.filename:
         frames.append((error.filename, error.lineno, error.text))
     for file, line, code in reversed(frames):

@@ -34,8 +34,8 @@ def require(problems: Iterable[Problem]) -> None:
         with precondition("there is room for the backup"):
             require(check_backup_space(etcd.surveyed))
     """
-    if found := tuple(problems):
-        raise ProblemsFoundError(found)
+    if failures := tuple(problems):
+        raise ProblemsFoundError(failures)
 
 
 def describe_mismatch(found: object, expected: object, waited: float = 0) -> list[str]:
@@ -54,8 +54,10 @@ def assertion_message(error: BaseException) -> str:
     authored, rewritten, _ = text.partition("\nassert ")
     if rewritten and authored:
         return authored
-    found = _INTROSPECTION.split(text.removeprefix("assert "), maxsplit=1)[0]
-    return _PLAIN.get(found) or _STRING.sub(lambda text: HIDDEN if _PART_OF_TEXT.search(text[0]) else text[0], found)
+    comparison = _INTROSPECTION.split(text.removeprefix("assert "), maxsplit=1)[0]
+    return _PLAIN.get(comparison) or _STRING.sub(
+        lambda text: HIDDEN if _PART_OF_TEXT.search(text[0]) else text[0], comparison
+    )
 
 
 def _describe(value: object) -> str:

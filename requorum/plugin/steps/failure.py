@@ -55,8 +55,11 @@ class Failure:
             run_changes: a sentence on what the whole run has changed so far.
             is_shown: whether a message is already on the terminal. The block then refers to it instead of repeating it.
         """
-        brief = (replace(one, summary="See above.") if is_shown(one.headline) else one for one in self.problems)
-        found = [f"[{one.code}] {one.headline}" for one in brief]
+        brief = (
+            replace(problem, summary="See above.") if is_shown(problem.headline) else problem
+            for problem in self.problems
+        )
+        headlines = [f"[{problem.code}] {problem.headline}" for problem in brief]
         advice = [message for message in unique(self.next_steps) if not is_shown(message)]
         if len(advice) < len(unique(self.next_steps)):
             advice.insert(0, "Follow the advice above.")
@@ -67,7 +70,7 @@ class Failure:
         return failure_block(
             f"The {self.phase} failed on {self.host}.",
             expected=self.expected,
-            found="\n".join(unique([*found, *self.details])),
+            found="\n".join(unique([*headlines, *self.details])),
             changed=f"{EFFECTS[self.effect]} {run_changes}",
             next="\n".join(advice),
         )

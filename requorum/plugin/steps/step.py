@@ -259,10 +259,10 @@ class _Phase:
         context.run.journal.add(PhaseBegan(context.id, context.host, self.phase, self.text))
         return context
 
-    def _end(self, outcome: StepOutcome, failure: Failure | None = None, found: str = "") -> None:
+    def _end(self, outcome: StepOutcome, failure: Failure | None = None, reason: str = "") -> None:
         context = current_step()
         context.phase = None
-        record = PhaseEnded(context.id, context.host, self.phase, self.text, outcome, "", found, "")
+        record = PhaseEnded(context.id, context.host, self.phase, self.text, outcome, "", reason, "")
         if failure is not None:
             record = replace(
                 record,
@@ -335,8 +335,8 @@ class _Phase:
             next_steps = unique([*_remedies(error.problems), self.otherwise]) or advice
             return Failure(self.phase, effect, host, self.text, waited, next_steps, error.problems)
         if context.is_site:
-            found = unique([describe_error(error), locate_error(error, context.run.inventory.steps)])
-            return Failure(self.phase, effect, host, self.text, found, advice)
+            details = unique([describe_error(error), locate_error(error, context.run.inventory.steps)])
+            return Failure(self.phase, effect, host, self.text, details, advice)
         return Failure(self.phase, effect, host, self.text, (assertion_message(error),), advice)
 
 
@@ -372,7 +372,7 @@ class precondition(_Phase):  # noqa: N801 (used like a function)
         context = current_step()
         if reason := self._reason_to_defer(error, context):
             context.deferred = f"{self.text}: {reason}"
-            self._end("deferred", found=context.deferred)
+            self._end("deferred", reason=context.deferred)
             return True
         self._finish(error, "nothing changed")
         return False
