@@ -97,10 +97,10 @@ class _Login:
             if self._methods and not self._tried:
                 self._tried.append(f"the host accepts no keys, only {', '.join(self._methods)}")
             return
-        with offers(self._endpoint) as found:
-            if not found and self._endpoint.use_keys:
+        with offers(self._endpoint) as offered:
+            if not offered and self._endpoint.use_keys:
                 self._tried.append("no key to try: no agent, no identity_file, nothing in ~/.ssh")
-            for offer in found:
+            for offer in offered:
                 self._try_key(offer)
                 if not self._transport.is_active():
                     self._tried.append("then the host closed the connection")

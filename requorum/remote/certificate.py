@@ -48,10 +48,10 @@ def parse(blob: bytes) -> SSHCertificate | None:
     if not key_type(blob).endswith(SUFFIX):
         return None
     try:
-        found = load_ssh_public_identity(as_line(blob).encode())
+        identity = load_ssh_public_identity(as_line(blob).encode())
     except (ValueError, UnsupportedAlgorithm):
         return None
-    return found if isinstance(found, SSHCertificate) else None
+    return identity if isinstance(identity, SSHCertificate) else None
 
 
 def plain_key(blob: bytes) -> bytes:

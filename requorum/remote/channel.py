@@ -22,8 +22,8 @@ class SessionLostError(Exception):
     command. If it has not, a retry is safe.
     """
 
-    def __init__(self, found: str, *, timed_out: bool = False, sent: bool = True) -> None:
-        super().__init__(found)
+    def __init__(self, reason: str, *, timed_out: bool = False, sent: bool = True) -> None:
+        super().__init__(reason)
         self.timed_out, self.sent = timed_out, sent
 
 

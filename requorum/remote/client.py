@@ -236,10 +236,10 @@ class Remote:
         errors = as_text(err.noise.replace(wire.sudo_prompt(mark), b"") + stderr.data)
         self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
         if not has_line:
-            found = errors.strip()
+            reason = errors.strip()
             check = f"Check that root can create and write to {wire.LOCK}, then repeat the command."
-            advice = check if found else "Repeat the command."
-            raise RemoteError(self.name, expected="to take the host lock", found=found or "no reply", advice=advice)
+            advice = check if reason else "Repeat the command."
+            raise RemoteError(self.name, expected="to take the host lock", found=reason or "no reply", advice=advice)
         return line
 
     def keep_lock(self, claim: Callable[[], str]) -> None:
@@ -343,10 +343,10 @@ class Remote:
 
     def _run_single(self, command: str, seconds: float) -> Output:
         try:
-            found = self.run(command, seconds=seconds)
+            ran = self.run(command, seconds=seconds)
         except DeadlineError as error:
             return Output(124, "", error.found, command=command)
-        return Output(found.exit, found.stdout, found.stderr, found.truncated, found.stdout_bytes, command)
+        return Output(ran.exit, ran.stdout, ran.stderr, ran.truncated, ran.stdout_bytes, command)
 
     def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0, stdin: bytes | None = None) -> str:
         """Write the script's output to a local file, and return its SHA-256. Give its expected `size` if it may be large.
@@ -636,31 +636,31 @@ class Remote:
 
 
 def no_session_error(host: str, login_failure: str) -> NoSessionError:
-    found = "sshd accepts the login, but refuses a session for the command"
+    reason = "sshd accepts the login, but refuses a session for the command"
     if login_failure:
-        found += f"; a further login failed: {login_failure}"
+        reason += f"; a further login failed: {login_failure}"
     advice = "Set MaxSessions to 2 or more in the host's sshd_config, reload sshd, and repeat the command."
-    return NoSessionError(host, expected="an SSH session", found=found, advice=advice)
+    return NoSessionError(host, expected="an SSH session", found=reason, advice=advice)
 
 
-def not_started(host: str, found: str, advice: str) -> RemoteError:
-    return RemoteError(host, expected="the command to start", found=found, advice=advice)
+def not_started(host: str, reason: str, advice: str) -> RemoteError:
+    return RemoteError(host, expected="the command to start", found=reason, advice=advice)
 
 
-def lock_lost_error(host: str, found: str) -> RemoteError:
+def lock_lost_error(host: str, holder: str) -> RemoteError:
     """Return the error for a lost host lock. `found` describes the run that has it, or is empty after a reboot."""
     advice = "Wait for that run to end, then repeat the command."
-    if not found:
-        found = "no lock since the host rebooted; another run may have finished the recovery in the meantime"
+    if not holder:
+        holder = "no lock since the host rebooted; another run may have finished the recovery in the meantime"
         advice = "Repeat the command. Requorum inspects the hosts again."
-    return RemoteError(host, expected="this run to hold the host lock", found=found, advice=advice)
+    return RemoteError(host, expected="this run to hold the host lock", found=holder, advice=advice)
 
 
 def busy_error(host: str) -> RemoteError:
     """Return the error for a change, of any run, that keeps the lock file locked for too long."""
-    found = f"another change still running on this host after {wire.LOCK_SECONDS} s"
+    reason = f"another change still running on this host after {wire.LOCK_SECONDS} s"
     advice = f"Repeat the command when that change has ended. To find it, run this on the host:\nlslocks -u | grep {wire.LOCK}"
-    return not_started(host, found, advice)
+    return not_started(host, reason, advice)
 
 
 def explain_start_failure(host: Host, exit_code: int, output: str, user: str) -> RemoteError:

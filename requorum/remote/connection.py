@@ -98,10 +98,10 @@ def _tune(sock: socket.socket) -> None:
 
 
 def _unreachable(
-    endpoint: Endpoint, found: str, advice: str, kind: type[UnreachableError] = UnreachableError
+    endpoint: Endpoint, reason: str, advice: str, kind: type[UnreachableError] = UnreachableError
 ) -> UnreachableError:
     where = f"{endpoint.address} port {endpoint.port}"
-    return kind(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
+    return kind(endpoint.host, expected=f"an SSH server at {where}", found=reason, advice=advice)
 
 
 def no_response(hop: Endpoint, endpoint: Endpoint, waited: str = "so far") -> UnreachableError:
@@ -120,11 +120,11 @@ def _open_socket(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket
     attempts: list[Future[socket.socket]] = []
     for address in resolve_within(endpoint.address, RESOLVE_SECONDS):
         wait(attempts[-1:], NEXT_ADDRESS_SECONDS)
-        if any(one.done() and one.exception() is None for one in attempts):
+        if any(attempt.done() and attempt.exception() is None for attempt in attempts):
             break
         attempts.append(start_daemon(partial(socket.create_connection, timeout=seconds), (address, endpoint.port)))
     with waiting(endpoint):
-        chosen = next((one for one in as_completed(attempts) if one.exception() is None), attempts[-1])
+        chosen = next((attempt for attempt in as_completed(attempts) if attempt.exception() is None), attempts[-1])
         for other in set(attempts) - {chosen}:
             other.add_done_callback(_discard_socket)
         return chosen.result()
@@ -135,16 +135,16 @@ def _dial(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket.socket
     try:
         sock = _open_socket(endpoint, seconds, waiting)
     except socket.gaierror as error:
-        found = f"the name {endpoint.address!r} does not resolve ({error.strerror})"
+        reason = f"the name {endpoint.address!r} does not resolve ({error.strerror})"
         advice = "If the host still exists, correct its name or give it an `address:` in the inventory."
-        raise _unreachable(endpoint, found, advice, UnresolvedError) from None
+        raise _unreachable(endpoint, reason, advice, UnresolvedError) from None
     except ConnectionRefusedError:
-        found = f"{where} refuses connections"
+        reason = f"{where} refuses connections"
         advice = (
             "The host is up, but nothing listens on that port. Check `port:` in the inventory.\n"
             "On the host's console, run:\nsystemctl status sshd"
         )
-        raise _unreachable(endpoint, found, advice, PortClosedError) from None
+        raise _unreachable(endpoint, reason, advice, PortClosedError) from None
     except TimeoutError:
         raise _unreachable(endpoint, f"no response from {where} in {seconds:g} s", _CONSOLE) from None
     except OSError as error:
@@ -224,8 +224,8 @@ def _reach(
                     "direct-tcpip", (endpoint.address, endpoint.port), ("127.0.0.1", 0), timeout=seconds
                 )
         except (paramiko.SSHException, EOFError, OSError) as error:
-            found = f"the jump host cannot reach {endpoint.address} port {endpoint.port}: {error}"
-            raise _unreachable(endpoint, found, "Check from the jump host whether the host is up.") from None
+            reason = f"the jump host cannot reach {endpoint.address} port {endpoint.port}: {error}"
+            raise _unreachable(endpoint, reason, "Check from the jump host whether the host is up.") from None
     elif endpoint.proxy_command:
         sock, proxy = _run_proxy(endpoint.proxy_command)
     else:
@@ -282,8 +282,8 @@ def _open_one(
 def _at_jump_host(error: Failure, jump: Endpoint, endpoint: Endpoint) -> Failure:
     separator = ", presents" if isinstance(error, (UnknownHostKeyError, ChangedHostKeyError)) else ":"
     route = f"the jump host {jump.host} ({jump.address} port {jump.port}), on the route to {endpoint.host}"
-    found = f"{route}{separator} {error.found}"
-    return type(error)(endpoint.host, expected=error.expected, found=found, advice=error.advice, jump=True)
+    reason = f"{route}{separator} {error.found}"
+    return type(error)(endpoint.host, expected=error.expected, found=reason, advice=error.advice, jump=True)
 
 
 def connect(

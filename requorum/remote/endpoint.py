@@ -84,7 +84,7 @@ def _path(text: str, settings: Settings) -> Path:
 
 
 def _paths(settings: Settings, keyword: str) -> tuple[Path, ...]:
-    return tuple(_path(one, settings) for one in settings.options.get(keyword, ()) if one.lower() != "none")
+    return tuple(_path(path, settings) for path in settings.options.get(keyword, ()) if path.lower() != "none")
 
 
 def _known_hosts(settings: Settings) -> tuple[Path, ...]:
@@ -120,7 +120,7 @@ def _endpoint(settings: Settings) -> Endpoint:
         revoked_keys=next(iter(_paths(settings, "revokedhostkeys")), None),
         ca_algorithms=tuple(filter(None, (settings.get("casignaturealgorithms") or "").split(","))),
         identities=_paths(settings, "identityfile"),
-        default_identities=() if has_identities else tuple(_path(one, settings) for one in _DEFAULT_IDENTITIES),
+        default_identities=() if has_identities else tuple(_path(path, settings) for path in _DEFAULT_IDENTITIES),
         only_identities=settings.get("identitiesonly") == "yes",
         certificates=_paths(settings, "certificatefile"),
         agent=agent,

@@ -48,7 +48,7 @@ def collect_passwords(sections: Iterable[EtcdAuth | None]) -> None:
     The variables are removed from the environment, so that no child process inherits them.
     """
     passwords = credentials.current().etcd_passwords
-    for auth in {one.password_source: one for one in sections if one and one.password_source}.values():
+    for auth in {auth.password_source: auth for auth in sections if auth and auth.password_source}.values():
         passwords[auth.password_source] = _read_password(auth)
 
 

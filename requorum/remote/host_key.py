@@ -68,15 +68,15 @@ def _matches(patterns: str, name: str) -> bool:
         except binascii.Error:
             return False
         return hmac.compare_digest(hmac.new(key, name.encode(), hashlib.sha1).digest(), expected)
-    found = False
+    is_matched = False
     for pattern in patterns.lower().split(","):
         # Only * and ? are wildcards in these files; a [ begins a host with a port.
         glob = pattern.removeprefix("!").replace("[", "[[]")
         if fnmatch.fnmatchcase(name, glob):
             if pattern.startswith("!"):
                 return False
-            found = True
-    return found
+            is_matched = True
+    return is_matched
 
 
 def _keys(file: Path, name: str) -> Iterable[KnownKey]:

@@ -168,7 +168,7 @@ def _agent_offers(endpoint: Endpoint) -> Iterator[list[Offer]]:
             sock.connect(endpoint.agent)
             agent._connect(sock)  # type: ignore[attr-defined]  # paramiko.Agent only connects to $SSH_AUTH_SOCK
             sock.settimeout(None)  # signing may wait for the operator
-            found = [
+            in_agent = [
                 Offer(
                     f"{key.comment or key.name} {fingerprint(certificate.plain_key(key.blob))} (from the agent)",
                     key.blob,
@@ -177,8 +177,8 @@ def _agent_offers(endpoint: Endpoint) -> Iterator[list[Offer]]:
                 for key in agent.get_keys()
             ]
         except (paramiko.SSHException, OSError, ValueError) as error:
-            found = [Offer(f"the agent at {endpoint.agent_name}", problem=f"does not work ({error})")]
-        yield found
+            in_agent = [Offer(f"the agent at {endpoint.agent_name}", problem=f"does not work ({error})")]
+        yield in_agent
 
 
 def _certificates(endpoint: Endpoint, keys: list[Offer]) -> Iterator[Offer]:
@@ -204,14 +204,16 @@ def offers(endpoint: Endpoint) -> Iterator[list[Offer]]:
     with _agent_offers(endpoint) as in_agent:
         files: list[Offer] = []
         for offer in map(from_file, key_files(endpoint)):
-            same = [one for one in in_agent if one.blob and offer.blob in (one.blob, certificate.plain_key(one.blob))]
-            files += [replace(one, name=f"{offer.name} (from the agent)") for one in same]
-            if not any(one.blob == offer.blob for one in same):
+            same = [
+                held for held in in_agent if held.blob and offer.blob in (held.blob, certificate.plain_key(held.blob))
+            ]
+            files += [replace(held, name=f"{offer.name} (from the agent)") for held in same]
+            if not any(held.blob == offer.blob for held in same):
                 files.append(offer)
-        others = [one for one in in_agent if one.problem or not endpoint.only_identities]
+        others = [held for held in in_agent if held.problem or not endpoint.only_identities]
         keys = [*files, *others] if endpoint.identities else [*others, *files]
         certificates = list(_certificates(endpoint, [*in_agent, *files])) if endpoint.use_keys else []
         unique: dict[object, Offer] = {}
-        for offer in sorted([*certificates, *keys], key=lambda one: one.locked is not None):
+        for offer in sorted([*certificates, *keys], key=lambda offer: offer.locked is not None):
             unique.setdefault(offer.name if offer.problem else offer.blob or offer.name, offer)
         yield list(unique.values())

@@ -33,8 +33,8 @@ class LocalConnection:
     def __init__(self, host: Host) -> None:
         """Raises RemoteError if the host is another machine."""
         if mismatch := describe_mismatch(host):
-            expected, found, fix = mismatch
-            raise RemoteError(host.name, expected=expected, found=found, advice=f"{fix[0].upper()}{fix[1:]}.")
+            expected, actual, fix = mismatch
+            raise RemoteError(host.name, expected=expected, found=actual, advice=f"{fix[0].upper()}{fix[1:]}.")
         self.user, home = str(os.geteuid()), "/"
         with suppress(KeyError):
             account = pwd.getpwuid(os.geteuid())

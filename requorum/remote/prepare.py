@@ -36,9 +36,9 @@ def prepare_logins(hosts: Sequence[Host]) -> None:
     cancelled, if a passphrase stays wrong, or if no host's SSH settings can be determined.
     """
     hosts = [host for host in hosts if not host.is_local]
-    found = list(look_up(hosts).values())
-    errors = [one for one in found if isinstance(one, SshConfigError)]
-    if errors and len(errors) == len(found):
+    lookups = list(look_up(hosts).values())
+    errors = [lookup for lookup in lookups if isinstance(lookup, SshConfigError)]
+    if errors and len(errors) == len(lookups):
         error = errors[0]
         raise CredentialsError(
             f"The SSH settings cannot be read.\nExpected: {error.expected}\nFound: {error.found}\nNext: {error.advice}"

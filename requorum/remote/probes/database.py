@@ -57,8 +57,8 @@ def read_database(
         # Any other failure, such as a killed or missing program, is no evidence against the database.
         blocks = _decode_blocks(result.stdout) if result.exit == 0 else []
         if len(blocks) != len(wanted):
-            found = result.stderr.strip() or f"other output, and exit status {result.exit}"
-            raise RemoteError(remote.name, expected=f"parts of {path}", found=found, advice="Rerun.")
+            failure = result.stderr.strip() or f"other output, and exit status {result.exit}"
+            raise RemoteError(remote.name, expected=f"parts of {path}", found=failure, advice="Rerun.")
         return blocks
 
     def read(wanted: list[Range]) -> list[bytes]:
