@@ -173,13 +173,13 @@ def record_members(run: StatefulSetRun) -> None:
             state = "unknown"
         elif replica.is_running:
             state = "not-serving"
-        found = describe_replica(replica, run.volumes.get(replica.name))
-        found["node"] = replica.pod.node if replica.pod else ""
-        found["claims"] = ", ".join(replica.claims)
-        found["settings"] = lines(*replica.settings.describe())
-        found["log"] = lines(*replica.log.errors)
-        pairs = tuple((label, text) for label, text in found.items() if text)
-        data = "" if replica.is_serving else _RECORDED_DATA[found["data"]]
+        description = describe_replica(replica, run.volumes.get(replica.name))
+        description["node"] = replica.pod.node if replica.pod else ""
+        description["claims"] = ", ".join(replica.claims)
+        description["settings"] = lines(*replica.settings.describe())
+        description["log"] = lines(*replica.log.errors)
+        pairs = tuple((label, text) for label, text in description.items() if text)
+        data = "" if replica.is_serving else _RECORDED_DATA[description["data"]]
         run.journal.add(HostSurveyed(replica.name, not replica.node_error, pairs, state, data=data))
 
 

@@ -191,7 +191,7 @@ class StatefulSet:
 
         def check(name: str) -> Problem | None:
             pod = pods.get(name)
-            found = self._session.crashes.explain(pod)
+            reason = self._session.crashes.explain(pod)
             if pod and pod.is_running:
                 try:
                     self._session.surveyor.etcdctl(self._workload, pod).revision()
@@ -199,10 +199,10 @@ class StatefulSet:
                 except EtcdctlError as error:
                     if error.obstacle:
                         return self._explain_obstacle(name, error.obstacle, error.found)
-                    found = error.found
+                    reason = error.found
             self._refused_since.pop(name, None)
             return Problem(
-                "member-not-serving", name, found, "Run the same command again. Its survey looks for the cause."
+                "member-not-serving", name, reason, "Run the same command again. Its survey looks for the cause."
             )
 
         return list(filter(None, map_concurrently(check, members)))

@@ -88,8 +88,8 @@ class CrashWatch:
             self._kubectl.target.command("logs", pod.name, "-c", name),
             self._kubectl.target.command("describe", "pod", pod.name),
         )
-        found = lines(summary, *map(command, last.errors))
-        raise LastingError(pod.name, expected="the member starts", found=found, advice=advice)
+        failure = lines(summary, *map(command, last.errors))
+        raise LastingError(pod.name, expected="the member starts", found=failure, advice=advice)
 
 
 def _list_containers(pod: Pod) -> Iterator[Pod]:

@@ -79,6 +79,6 @@ def _read_pair(auth: EtcdAuth) -> bytes:
     return certificates + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def _unusable(found: str) -> RemoteError:
+def _unusable(reason: str) -> RemoteError:
     advice = "Correct `etcd.auth` in the inventory, and run the same command again."
-    return RemoteError(CONTROL_NODE_LABEL, expected="a client certificate and its key", found=found, advice=advice)
+    return RemoteError(CONTROL_NODE_LABEL, expected="a client certificate and its key", found=reason, advice=advice)

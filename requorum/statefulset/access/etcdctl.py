@@ -249,12 +249,12 @@ class Etcdctl:
         except (ValueError, KeyError) as error:
             raise self._failure(words, f"Its output cannot be read: {error}", errors="") from None
 
-    def _failure(self, words: Sequence[str], found: str, errors: str | None = None) -> EtcdctlError:
+    def _failure(self, words: Sequence[str], reason: str, errors: str | None = None) -> EtcdctlError:
         """Return the error to raise. With the error output of the request, it has the obstacle."""
         logs = self.kubectl.target.command("logs", self.pod.name, "-c", self.pod.container["name"])
         advice = lines("Read the member's log:", logs)
         failure = EtcdctlError(
-            self.pod.name, expected=f"`etcdctl {' '.join(words[:2])}` succeeds", found=found, advice=advice
+            self.pod.name, expected=f"`etcdctl {' '.join(words[:2])}` succeeds", found=reason, advice=advice
         )
         if errors is not None:
             failure.obstacle = find_obstacle(errors, is_url_known=self.settings.is_known("listen-client-urls"))

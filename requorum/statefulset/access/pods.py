@@ -63,16 +63,16 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str, se
         return "" if pod.is_running else str(pod.holdup) or "Pending"
 
     if obstacle := wait_out(find_obstacle, seconds):
-        found = f"It has not started within {seconds} s: {obstacle}."
+        reason = f"It has not started within {seconds} s: {obstacle}."
         if pod := kubectl.pod(name):
-            found = lines(found, kubectl.read_warning(pod))
+            reason = lines(reason, kubectl.read_warning(pod))
         advice = _advise_events(kubectl.target, name)
         beside = kubectl.pod(member)
         if beside and (beside.is_running or beside.holdup.reason == "CrashLoopBackOff"):
             # The volume is not lost, so this must not lead to the advice to give it up.
-            found = lines(found, "The member's own pod has the volume. A storage driver may refuse a second mount.")
-            raise _NotStartedError(member, expected=expected, found=found, advice=advice)
-        raise NotMountedError(member, expected=expected, found=found, advice=advice)
+            reason = lines(reason, "The member's own pod has the volume. A storage driver may refuse a second mount.")
+            raise _NotStartedError(member, expected=expected, found=reason, advice=advice)
+        raise NotMountedError(member, expected=expected, found=reason, advice=advice)
     return open_shell(kubectl, workload, member, name)
 
 
@@ -101,12 +101,12 @@ def require_programs(shell: PodShell, needed: Sequence[str]) -> None:
     """Raise ProgramsMissingError unless a pod has these programs."""
     output = shell.run(programs.LIST_MISSING, *needed)
     if missing := [program for program in needed if program in output]:
-        found = programs.describe_missing(missing)
+        reason = programs.describe_missing(missing)
         advice = programs.TOOLS_ADVICE
         if tools_image := shell.kubectl.target.tools_image:
-            found += f" The BusyBox in {tools_image} does not have them either."
+            reason += f" The BusyBox in {tools_image} does not have them either."
         raise programs.ProgramsMissingError(
-            shell.member, expected="a shell's usual programs", found=found, advice=advice
+            shell.member, expected="a shell's usual programs", found=reason, advice=advice
         )
 
 
@@ -146,8 +146,10 @@ class TemporaryPods:
             except _NotStartedError as error:
                 if replica.obstacle is not Obstacle.EXEC:
                     raise
-                found = lines(error.found, "No command can be run in the member's pod either, so its node may hang.")
-                raise NotMountedError(replica.name, expected=error.expected, found=found, advice=error.advice) from None
+                reason = lines(error.found, "No command can be run in the member's pod either, so its node may hang.")
+                raise NotMountedError(
+                    replica.name, expected=error.expected, found=reason, advice=error.advice
+                ) from None
         return self._shells[replica.name]
 
     def read(self, workload: Workload, replica: Replica, read: Callable[[PodShell], _Read]) -> _Read:

@@ -47,9 +47,9 @@ def require_same_statefulset(target: Target, uid: str) -> None:
     if target.uid == uid or not (target.uid or target.context):
         return
     # The UID is not shown, because copying it into the inventory would accept the wrong cluster.
-    found = "It has another UID. Either this pod is in another cluster, or the StatefulSet was created again."
+    mismatch = "It has another UID. Either this pod is in another cluster, or the StatefulSet was created again."
     if not target.uid:
-        found = (
+        mismatch = (
             f"This pod has no kubeconfig with the context {target.context}, and the inventory has no `uid` to compare."
         )
     where = "on a machine that has the context" if target.context else "in a pod of the intended cluster"
@@ -59,4 +59,4 @@ def require_same_statefulset(target: Target, uid: str) -> None:
         target.command("get", "statefulset", target.name, "-o", "jsonpath={.metadata.uid}"),
     )
     expected = "the StatefulSet in this pod's cluster is the inventory's"
-    raise RemoteError(str(target), expected=expected, found=found, advice=advice)
+    raise RemoteError(str(target), expected=expected, found=mismatch, advice=advice)

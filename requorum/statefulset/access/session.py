@@ -85,8 +85,8 @@ class Session:
         """Return the etcdctl in a member's present pod."""
         pod = self.pod(member)
         if pod is None or pod.is_ours or not pod.is_running:
-            found = self.crashes.explain(pod)
-            raise EtcdctlError(member, expected="a running member", found=found, advice="Run the same command again.")
+            state = self.crashes.explain(pod)
+            raise EtcdctlError(member, expected="a running member", found=state, advice="Run the same command again.")
         return self.surveyor.etcdctl(workload, pod)
 
     def client(self, workload: Workload, member: str) -> PodClient:
@@ -103,11 +103,11 @@ class Session:
                     if status.leader == status.member_id:
                         self._last_leader = pod.name
                         return etcdctl
-        found = "None of the members that keep their data is the leader."
+        reason = "None of the members that keep their data is the leader."
         for pod in self.pods(members).values():
             if not pod.is_running:
-                found += f"\n{pod.name}: {self.crashes.explain(pod)}"
-        raise EtcdctlError(", ".join(members), expected="a leader", found=found, advice="Run the same command again.")
+                reason += f"\n{pod.name}: {self.crashes.explain(pod)}"
+        raise EtcdctlError(", ".join(members), expected="a leader", found=reason, advice="Run the same command again.")
 
     def fetch_snapshot(self, workload: Workload, member: str, into: Path) -> Snapshot:
         etcdctl = self.etcdctl(workload, member)

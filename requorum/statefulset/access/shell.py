@@ -153,8 +153,12 @@ class PodShell:
             if not (was_cut and is_repeatable and backoff.pause()):
                 break
         if exchange.exit is None:
-            found = last_error(result.stderr) or f"It has not ended within {seconds:.0f} s, or its connection was lost."
-            raise RemoteError(self.member, expected="the command runs in the pod", found=found, advice="Check the pod.")
+            reason = (
+                last_error(result.stderr) or f"It has not ended within {seconds:.0f} s, or its connection was lost."
+            )
+            raise RemoteError(
+                self.member, expected="the command runs in the pod", found=reason, advice="Check the pod."
+            )
         return result
 
     @contextmanager
@@ -168,13 +172,13 @@ class PodShell:
         self._record(shlex.join(["kubectl", *self._exec, script, *arguments]), exchange, began)
         expected = f"`{script}` succeeds in the pod {self.pod}"
         if exchange.exit is None:
-            found = lines("its output has no end marker", last_error(exchange.errors))
+            reason = lines("its output has no end marker", last_error(exchange.errors))
             advice = "The connection may have stalled, or the pod may be gone. Run the same command again."
-            raise ConnectionLostError(self.member, expected=expected, found=found, advice=advice)
+            raise ConnectionLostError(self.member, expected=expected, found=reason, advice=advice)
         if exchange.exit != 0:
-            found = last_error(exchange.errors) or f"exit code {exchange.exit}"
+            reason = last_error(exchange.errors) or f"exit code {exchange.exit}"
             advice = "Correct what the message names, and run the same command again."
-            raise RemoteError(self.member, expected=expected, found=found, advice=advice)
+            raise RemoteError(self.member, expected=expected, found=reason, advice=advice)
 
     @property
     def _exec(self) -> list[str]:

@@ -159,9 +159,9 @@ class _Receiver:
         self.changed.add(self._name)
         self._task.advance(len(block))
 
-    def _fail(self, found: str) -> NoReturn:
+    def _fail(self, reason: str) -> NoReturn:
         advice = "Run the same command again."
-        raise ConnectionLostError(self._member, expected="a complete copy of the files", found=found, advice=advice)
+        raise ConnectionLostError(self._member, expected="a complete copy of the files", found=reason, advice=advice)
 
 
 def upload(shell: PodShell, source: Path, to: str, title: str) -> None:

@@ -71,9 +71,9 @@ def list_volume(shell: PodShell, directories: Directories) -> Listing:
     try:
         return parse_listing(output)
     except (KeyError, ValueError):
-        found = f"The pod has answered {' '.join(output)[:200]!r}."
+        answer = f"The pod has answered {' '.join(output)[:200]!r}."
         raise UnexpectedOutputError(
-            shell.member, expected="a description of the volume", found=found, advice=NOT_UNDERSTOOD
+            shell.member, expected="a description of the volume", found=answer, advice=NOT_UNDERSTOOD
         ) from None
 
 

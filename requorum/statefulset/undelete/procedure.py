@@ -48,11 +48,11 @@ class Undelete(BaseUndelete[StatefulSetRun]):
             return self._refuse(state, reason, denials)
         return self._accept(state, names_of(survey.serving))
 
-    def diagnose(self, found: SomeDiagnosis) -> SomeDiagnosis:
+    def diagnose(self, diagnosis: SomeDiagnosis) -> SomeDiagnosis:
         try:
-            return super().diagnose(found)
+            return super().diagnose(diagnosis)
         except RefusalError as refusal:
-            return found.refused(refusal.problems)
+            return diagnosis.refused(refusal.problems)
 
     def inputs(self) -> Iterator[Item]:
         return Recovery(self.run).inputs()
