@@ -98,13 +98,13 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
     with postcondition("the copied database is readable", otherwise=discard_advice(backup)):
         if surveyed:
             copied = read_revision(host, cluster, cluster.backup.database(host.facts))
-    found = f"The copy is at revision {copied}. The survey read {surveyed}."
+    revisions = f"The copy is at revision {copied}. The survey read {surveyed}."
     with postcondition("no quorum has returned and taken writes since the survey"):
         if copied > newest:
-            require(check_quorum_still_lost(cluster, found))
+            require(check_quorum_still_lost(cluster, revisions))
     with postcondition("the copy has a plausible revision", otherwise=discard_advice(backup)):
         if surveyed:
-            assert 0 < copied <= newest, found
+            assert 0 < copied <= newest, revisions
             record_backup(backup, None, f"revision {copied}")
 
 

@@ -62,6 +62,8 @@ def fence_changes(host: Host, cluster: Cluster) -> Iterator[Change]:
     """
     diagnosis, hosts = cluster.diagnosis, [host.facts]
     if diagnosis.restore is not None and diagnosis.survivor in diagnosis.others:
-        hosts = [one for one in cluster.reached if one.name in diagnosis.others and host.name == diagnosis.survivor]
+        hosts = [
+            facts for facts in cluster.reached if facts.name in diagnosis.others and host.name == diagnosis.survivor
+        ]
     for facts in hosts:
         yield from (*operations.fence.fence_host(facts), *liveness_probe.remove_probe(facts))

@@ -197,7 +197,7 @@ def test_peer_urls(host: Host, cluster: Cluster) -> None:
 
     With quorum, the other members that have moved get their new URLs too.
     """
-    moved = [one for one in cluster.reached if one.move and one.name not in cluster.diagnosis.others]
+    moved = [peer for peer in cluster.reached if peer.move and peer.name not in cluster.diagnosis.others]
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
         facts = host.etcd.read_facts("api")
         executor.apply(operations.membership.release_peer_urls(facts, moved))

@@ -175,7 +175,8 @@ class Join:
         # The host's old data is out of use now, so no abort needs the record that it was once forced.
         executor.apply(operations.marker.remove_force_marker(self.joiner, self.listed))
         is_learner = any(
-            one.is_learner and set(one.peer_urls) == set(self.joiner.conf.peer_urls) for one in self.listed.members
+            member.is_learner and set(member.peer_urls) == set(self.joiner.conf.peer_urls)
+            for member in self.listed.members
         )
         with showing_catch_up(self.cluster, self.etcd):
             executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor, is_learner=is_learner))

@@ -26,8 +26,10 @@ from requorum.api import (
 @role
 def alarmed_survivor(roles: Roles) -> set[str]:
     """Select the survivor if the CORRUPT alarm is raised, or if etcd may raise it while a diverged member still runs."""
-    found, reached = roles.diagnosis, roles.reached
-    may_be_raised = any(reached[one.host].api.is_healthy for one in found.replaced if one.host in found.others)
+    diagnosis, reached = roles.diagnosis, roles.reached
+    may_be_raised = any(
+        reached[member.host].api.is_healthy for member in diagnosis.replaced if member.host in diagnosis.others
+    )
     return {name for name in roles.hosts(Role.SURVIVOR) if may_be_raised or has_alarm(reached[name], "CORRUPT")}
 
 

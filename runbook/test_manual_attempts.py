@@ -87,8 +87,8 @@ def test_remove_manual_force(host: Host, cluster: Cluster) -> None:
 @step(30.9, "Remove the flag from a pod that the quorum needed", on=unforced_late, when=FROM_SURVIVOR)
 def test_remove_manual_force_late(host: Host, cluster: Cluster) -> None:
     """The members that were stopped now keep the quorum. No earlier step restarts a member that is serving."""
-    found = cluster.diagnosis
-    peers = sorted({*found.members, *found.to_start} - {host.name})
+    diagnosis = cluster.diagnosis
+    peers = sorted({*diagnosis.members, *diagnosis.to_start} - {host.name})
     with precondition("every other member is healthy, so this one can restart", after=30.8, otherwise=PEER_ADVICE):
         wait_for_members(cluster, lambda: [name for name in peers if not cluster.member(name).is_healthy()])
     remove_flag(host, cluster)

@@ -29,7 +29,7 @@ from requorum.api import (
 @role
 def replaced(roles: Roles) -> set[str]:
     """Select the hosts whose members are replaced."""
-    return {one.host for one in roles.diagnosis.replaced} & set(roles.diagnosis.others)
+    return {member.host for member in roles.diagnosis.replaced} & set(roles.diagnosis.others)
 
 
 @role
@@ -41,9 +41,9 @@ def replaced_voting(roles: Roles) -> set[str]:
 @role
 def outnumbered_survivor(roles: Roles) -> set[str]:
     """Select the survivor if the members that stay are too few for a quorum of the present members."""
-    found = roles.diagnosis
-    listed = roles.reached[found.survivor].api.members if roles.hosts(replaced_voting) else None
-    return {found.survivor} if listed and len(found.members) < listed.quorum else set()
+    diagnosis = roles.diagnosis
+    listed = roles.reached[diagnosis.survivor].api.members if roles.hosts(replaced_voting) else None
+    return {diagnosis.survivor} if listed and len(diagnosis.members) < listed.quorum else set()
 
 
 @step(29.1, "Hand over any leadership", on=replaced_voting, when=QUORUM, stage="3 remove members")

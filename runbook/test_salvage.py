@@ -33,10 +33,10 @@ from requorum.api import (
 @role
 def holders(roles: Roles) -> set[str]:
     """Select the hosts whose data is backed up: every one that does not serve, and one of those that do."""
-    found = roles.diagnosis
-    if found.restore is None or found.restore.replayed is None or any(map(stage_of, roles.reached.values())):
+    diagnosis = roles.diagnosis
+    if diagnosis.restore is None or diagnosis.restore.replayed is None or any(map(stage_of, roles.reached.values())):
         return set()
-    hosts = [roles.reached[name] for name in found.members if name in found.others]
+    hosts = [roles.reached[name] for name in diagnosis.members if name in diagnosis.others]
     serving = [facts.name for facts in hosts if facts.api.is_healthy]
     return {facts.name for facts in hosts if facts.has_data or facts.db_only_revision} - set(serving[1:])
 

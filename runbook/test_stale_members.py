@@ -31,8 +31,12 @@ from requorum.api import (
 @role
 def resumed_survivor(roles: Roles) -> set[str]:
     """Select the survivor if an earlier run has forced it, and this run has to start it as a cluster of one."""
-    found = roles.diagnosis
-    return {found.survivor} if found.verdict is Verdict.UNFINISHED and found.down and not found.to_start else set()
+    diagnosis = roles.diagnosis
+    return (
+        {diagnosis.survivor}
+        if diagnosis.verdict is Verdict.UNFINISHED and diagnosis.down and not diagnosis.to_start
+        else set()
+    )
 
 
 @role
@@ -88,7 +92,7 @@ def test_remove_learners_after_resume(host: Host) -> None:
     """
     with action("remove every learner") as executor:
         facts = host.etcd.read_facts("api")
-        executor.apply(operations.membership.remove(facts, [one for one in facts.members if one.is_learner]))
+        executor.apply(operations.membership.remove(facts, [member for member in facts.members if member.is_learner]))
     with postcondition("the survivor is the only member"):
         assert host.etcd.member_names() == [host.facts.conf.name]
 

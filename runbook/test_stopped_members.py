@@ -40,11 +40,11 @@ def stopped_members(roles: Roles) -> set[str]:
 @role
 def copied_members(roles: Roles) -> set[str]:
     """Select the stopped members and, if there is no quorum to save a snapshot, a survivor that cannot be writing."""
-    found = roles.diagnosis
-    stopped = {name for name in found.to_start if is_stopped(roles.reached[name])}
+    diagnosis = roles.diagnosis
+    stopped = {name for name in diagnosis.to_start if is_stopped(roles.reached[name])}
     return (
-        stopped | {found.survivor}
-        if found.to_start and found.down and found.survivor not in found.to_start
+        stopped | {diagnosis.survivor}
+        if diagnosis.to_start and diagnosis.down and diagnosis.survivor not in diagnosis.to_start
         else stopped
     )
 
@@ -107,7 +107,7 @@ def test_start_members(cluster: Cluster) -> None:
 
     If a member exits again, the run starts a copy of its data in the sandbox, and stops to show what is at fault.
     """
-    starter, found = Starter(cluster), cluster.diagnosis
+    starter, diagnosis = Starter(cluster), cluster.diagnosis
     with precondition("every host that does not keep its data is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition("no member would start with --force-new-cluster", after=30):
@@ -117,15 +117,15 @@ def test_start_members(cluster: Cluster) -> None:
     with action("start or restart etcd on one host after another, and wait until each member serves") as executor:
         require(starter.start_in_order(executor))
         require(starter.await_quorum(executor))
-    if found.lacks_login:  # No key can be read. Step 62.5 verifies the quorum.
+    if diagnosis.lacks_login:  # No key can be read. Step 62.5 verifies the quorum.
         with postcondition("etcd is running on every started host"):
             wait_for(lambda: [etcd.name for etcd in starter.members if not etcd.processes], [], timeout=30)
         return
     with postcondition("every started member serves a linearizable read"):
         for etcd in starter.members:
             wait_until_healthy(etcd)
-    if found.down:
+    if diagnosis.down:
         with postcondition("the member list is the one that the plan is based on"):
             require(starter.check_member_list())
         with postcondition("the members have the same data", otherwise="Rerun to see how they differ."):
-            wait_for(lambda: cluster.differing(found.members), [], timeout=15)
+            wait_for(lambda: cluster.differing(diagnosis.members), [], timeout=15)

@@ -37,7 +37,7 @@ def serving_survivor(roles: Roles) -> set[str]:
 @role
 def failed_hosts(roles: Roles) -> set[str]:
     """Select the hosts that join as new members, except those whose data is copied only after their fence."""
-    return set(roles.hosts(Role.NEW_MEMBERS)) - {one.host for one in roles.diagnosis.replaced}
+    return set(roles.hosts(Role.NEW_MEMBERS)) - {member.host for member in roles.diagnosis.replaced}
 
 
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS, read_only=True)
