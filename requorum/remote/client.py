@@ -648,12 +648,13 @@ def not_started(host: str, reason: str, advice: str) -> RemoteError:
 
 
 def lock_lost_error(host: str, holder: str) -> RemoteError:
-    """Return the error for a lost host lock. `found` describes the run that has it, or is empty after a reboot."""
+    """Return the error for a lost host lock. `holder` describes the run that has it, or is empty after a reboot."""
     advice = "Wait for that run to end, then repeat the command."
+    state = holder
     if not holder:
-        holder = "no lock since the host rebooted; another run may have finished the recovery in the meantime"
+        state = "no lock since the host rebooted; another run may have finished the recovery in the meantime"
         advice = "Repeat the command. Requorum inspects the hosts again."
-    return RemoteError(host, expected="this run to hold the host lock", found=holder, advice=advice)
+    return RemoteError(host, expected="this run to hold the host lock", found=state, advice=advice)
 
 
 def busy_error(host: str) -> RemoteError:

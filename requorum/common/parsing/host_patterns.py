@@ -66,9 +66,9 @@ def remaining(pattern: str, keep: Collection[str]) -> list[str]:
 
 def _split_port(pattern: str) -> tuple[str, str, str]:
     """Return the text before the host, the host, and the text after it. With a port, the host may be in brackets."""
-    match = _BRACKETED.fullmatch(pattern)
-    if match and not _RANGE.fullmatch(f"[{match['host']}]"):
-        return "[", match["host"], "]" + match["port"]
+    bracketed = _BRACKETED.fullmatch(pattern)
+    if bracketed and not _RANGE.fullmatch(f"[{bracketed['host']}]"):
+        return "[", bracketed["host"], "]" + bracketed["port"]
     match = _PORT.fullmatch(pattern)
     return ("", match["host"], f":{match['port']}") if match else ("", pattern, "")
 

@@ -73,9 +73,9 @@ def read_word(text: str, start: int, variables: Mapping[str, str]) -> ShellWord:
             end, value = match.end(), variables.get(match[1] or match[2])
             is_known &= value is not None and not (match[1] and text.startswith("\\\n", end))
             word.add(match[0] if value is None else value or (match[4] if match[3] == ":-" else ""), at, end)
-        elif match := _EXPANSION.match(text, at):
-            end, is_known = match.end(), False
-            word.add(match[0], at, end)
+        elif expansion := _EXPANSION.match(text, at):
+            end, is_known = expansion.end(), False
+            word.add(expansion[0], at, end)
         elif _NESTED.match(text, at) or (char == "$" and not quote and after in ("'", '"')):
             raise ShellSyntaxError(line_at(text, at), "an expansion that only a shell can evaluate")
         else:

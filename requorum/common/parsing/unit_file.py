@@ -89,7 +89,7 @@ def directives(text: str, path: str, systemd_version: int | None = None) -> tupl
 def effective(all_directives: Iterable[Directive], name: str, section: str = "Service") -> tuple[Directive, ...]:
     """Return the directives of a name after the last empty one, which resets the list.
 
-    `found` are the directives of the unit file, followed by those of its drop-ins.
+    `all_directives` are those of the unit file, followed by those of its drop-ins.
     """
     kept: list[Directive] = []
     for directive in all_directives:
