@@ -107,7 +107,7 @@ class _PathWals(Wals):
         return super().read()
 
     @cached_property
-    def _found(self) -> list[Wal]:
+    def _listed(self) -> list[Wal]:
         wals = []
         for member, source in self._inputs.items():
             if source.wal_dir is None:

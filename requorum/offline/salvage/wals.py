@@ -78,7 +78,7 @@ class Wals(ABC):
 
     def read(self, since: float = 0, *, with_old: bool = False) -> ClusterLog:
         """Return the log from at least one segment before an index on. Raises SnapshotError and LocalDiskFullError."""
-        wals = [wal for wal in self._found if wal.is_current or with_old]
+        wals = [wal for wal in self._listed if wal.is_current or with_old]
         with ThreadPoolExecutor(max_workers=len(self._members) or 1) as pool:
             list(pool.map(lambda wal: self._fetch(wal, since), wals))
         wals = [wal for wal in wals if not _is_unwritten(wal.remains) and self._is_of_this_cluster(wal)]
@@ -96,11 +96,11 @@ class Wals(ABC):
         return log
 
     def holders_of(self, stretch: Stretch) -> list[Wal]:
-        return [wal for wal in self._found if wal.label in stretch.holders]
+        return [wal for wal in self._listed if wal.label in stretch.holders]
 
     @property
     @abstractmethod
-    def _found(self) -> list[Wal]:
+    def _listed(self) -> list[Wal]:
         """The directories, with the names of their segments."""
 
     @abstractmethod

@@ -268,7 +268,7 @@ class _HostWals(Wals):
 
     def _is_of_this_cluster(self, wal: Wal) -> bool:
         """Return whether a fetched WAL is this cluster's, now or before a restore. Clusters may share a backup directory."""
-        cluster_ids = {known.remains.cluster_id for known in self._found if self._is_in_member_directory(known)} - {0}
+        cluster_ids = {known.remains.cluster_id for known in self._listed if self._is_in_member_directory(known)} - {0}
         if self._is_in_member_directory(wal) or wal.remains.cluster_id in cluster_ids:
             return True
         urls = {url for facts in self._hosts for url in facts.conf.peer_urls}
@@ -283,7 +283,7 @@ class _HostWals(Wals):
         return False
 
     @cached_property
-    def _found(self) -> list[Wal]:
+    def _listed(self) -> list[Wal]:
         return [wal for wals in map_concurrently(self._list, self._hosts) for wal in wals]
 
     def _list(self, facts: HostFacts) -> list[Wal]:
