@@ -53,13 +53,13 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
 
 def test_a_full_disk_on_any_host_is_named(run: Run) -> None:
     found = full_disks.find(run, "a", "False == True")
-    assert found.found == "The disk for /backup, /etc on b is full."
+    assert found.description == "The disk for /backup, /etc on b is full."
     assert found.advice.startswith("First free disk space on b.")
 
 
 def test_a_disk_that_was_full_only_briefly_is_reported(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(full_disks, "_paths", lambda run: {})
-    assert full_disks.find(run, "a", "cp: No space left on device").found == "A disk on a was full."
+    assert full_disks.find(run, "a", "cp: No space left on device").description == "A disk on a was full."
 
 
 def test_disks_with_free_space_are_not_mentioned(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -70,7 +70,7 @@ def test_disks_with_free_space_are_not_mentioned(run: Run, monkeypatch: pytest.M
 def test_the_disk_of_the_reports_is_checked_too(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(full_disks, "_paths", lambda run: {})
     monkeypatch.setattr(full_disks, "measure_locally", lambda directory: disk.Room(0))
-    assert full_disks.find(run, "a", "x").found == f"The disk for {run.folder} on {CONTROL_NODE_LABEL} is full."
+    assert full_disks.find(run, "a", "x").description == f"The disk for {run.folder} on {CONTROL_NODE_LABEL} is full."
 
 
 def test_a_failed_phase_shows_and_journals_the_full_disk(run: Run) -> None:

@@ -131,7 +131,7 @@ def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
     """Return a host's facts, with its data if etcd's member list is missing or in doubt. Raises RemoteError."""
     with closing(Remote(host)) as remote:
         surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
-        facts = surveyor.one(host.name)
+        facts = surveyor.read_host(host.name)
         if facts.api.members is None and facts.has_data:
             return replace(facts, data=surveyor.data(facts))
         if facts.advisor.implies_control_plane and facts.api.members and len(facts.api.members.members) == 1:

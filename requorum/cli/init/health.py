@@ -39,7 +39,7 @@ def _ask_member(host: DraftHost, draft: Draft) -> Api | None:
                 server = read_server(remote, draft.runtime, draft.unit)
                 return server.api if server.is_serving else None
             hints = {host.name: Hints(draft.unit, launching=draft.launching | host.launching)}
-            facts = Surveyor({host.name: remote}, str(Backup().directory), hints=hints).one(host.name)
+            facts = Surveyor({host.name: remote}, str(Backup().directory), hints=hints).read_host(host.name)
     except (RemoteError, SettingsError):
         return None  # The plan says why.
     return facts.api if facts.marker is None and facts.has_data else None

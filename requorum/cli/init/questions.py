@@ -29,7 +29,7 @@ def survey_questions(draft: Draft, probes: Mapping[str, Probe]) -> Questions:
                 remotes[host.name] = stack.enter_context(closing(Remote(probes[host.name].host)))
                 hints[host.name] = Hints(draft.unit, launching=draft.launching | host.launching)
         surveyor = Surveyor(remotes, str(Backup().directory), hints=hints)
-        return collect_questions(surveyor, surveyor.attempt_each(remotes, surveyor.one_or_unreachable))
+        return collect_questions(surveyor, surveyor.attempt_each(remotes, surveyor.read_or_unreachable))
 
 
 def as_refusal(questions: Questions, addresses: Mapping[str, str], *, has_every_host: bool) -> MemberListError:

@@ -22,7 +22,7 @@ STATE_PATHS = ("/run", "/var/lib")
 class FullDisks:
     """What to add to a failure. Both fields are empty if no disk is full."""
 
-    found: str = ""
+    description: str = ""
     advice: str = ""
 
 

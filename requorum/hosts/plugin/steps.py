@@ -76,5 +76,6 @@ def with_full_disks(failure: Failure, run: Run) -> Failure:
     if {"data-no-space", "backup-no-space"} & set(failure.codes):  # These say more precisely what is missing.
         return failure
     full = full_disks.find(run, failure.host, failure.found)
-    details, next_steps = unique([*failure.details, full.found]), unique([full.advice, *failure.next_steps])
+    details = unique([*failure.details, full.description])
+    next_steps = unique([full.advice, *failure.next_steps])
     return replace(failure, details=details, next_steps=next_steps)

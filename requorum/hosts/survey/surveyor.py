@@ -274,7 +274,7 @@ class Surveyor:
 
     def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:
         """Survey one host and go straight on to its data, while the connection to a dead host is still timing out."""
-        surveyed = self.one_or_unreachable(name, known)
+        surveyed = self.read_or_unreachable(name, known)
         if not isinstance(surveyed, HostFacts):
             return surveyed
         facts = without_foreign_response(surveyed)
@@ -350,7 +350,7 @@ class Surveyor:
 
         return self._readers.each(reached, "ports", probe)
 
-    def one(self, name: str) -> HostFacts:
+    def read_host(self, name: str) -> HostFacts:
         """Return the facts of one host, without its data. Raises RemoteError."""
         remote, hints = self.remotes[name], self.hints.get(name, Hints())
         peers = {} if name in self.lost else self._peers
@@ -392,7 +392,7 @@ class Surveyor:
         try:
             return self._read(facts.name, batch, facts.variables, parse)
         except ConfigMovedError:
-            return self.one(facts.name)
+            return self.read_host(facts.name)
 
     def _read(
         self,
@@ -435,14 +435,16 @@ class Surveyor:
                 return replace(facts, machine=replace(facts.machine, bound=f"{source} {target}"))
         return facts
 
-    def one_or_unreachable(
+    def read_or_unreachable(
         self, name: str, known: HostFacts | UnreachableHost | None = None
     ) -> HostFacts | UnreachableHost:
         """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
         if isinstance(known, EmptiedHost):  # The guard keeps it as it is, and another search would delay the recovery.
             return known
         try:
-            return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
+            return _or_unreachable(
+                name, lambda: self.again(known) if isinstance(known, HostFacts) else self.read_host(name)
+            )
         except IdleHostError as error:
             if name not in self.lost and not isinstance(error.facts, EmptiedHost):
                 raise
@@ -570,9 +572,11 @@ class ClientHostSurveyor:
         return self._readers.pending()
 
     def all(self) -> dict[str, ClientHostFacts | UnreachableHost]:
-        return self._readers.each(self.remotes, "facts", lambda name: _or_unreachable(name, lambda: self.one(name)))
+        return self._readers.each(
+            self.remotes, "facts", lambda name: _or_unreachable(name, lambda: self.read_host(name))
+        )
 
-    def one(self, name: str) -> ClientHostFacts:
+    def read_host(self, name: str) -> ClientHostFacts:
         """Return the facts of one host. Raises RemoteError.
 
         A host that times out or gives an unusable answer counts as unreachable, so that it does not hold up the recovery.
@@ -587,8 +591,8 @@ class ClientHostSurveyor:
         identity = answers.attempt("machine", client_host.parse, None)
         lock = answers.attempt("lock", hostlock.parse, hostlock.FREE)
         if identity is None or answers.unknown:
-            reason = "; ".join(f"{fact}: {reason}" for fact, reason in answers.unknown.items())
-            raise UnsurveyedError(name, expected="valid answers to the survey", found=reason, advice=NOT_UNDERSTOOD)
+            reasons = "; ".join(f"{fact}: {reason}" for fact, reason in answers.unknown.items())
+            raise UnsurveyedError(name, expected="valid answers to the survey", found=reasons, advice=NOT_UNDERSTOOD)
         return ClientHostFacts(name=name, machine=identity, lock=lock, clients=clients)
 
     def again(self, facts: ClientHostFacts, *names: str) -> ClientHostFacts:

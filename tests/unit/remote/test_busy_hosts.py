@@ -31,7 +31,7 @@ Connect = Callable[[EtcdHost], Remote]
 def test_a_host_that_closes_the_connection_counts_as_up(sshd: Sshd) -> None:
     """It must not be accepted as lost, even if declared so: it may have the newest data."""
     with hanging_up() as (port, came):
-        found = Surveyor({NAME: Remote(sshd.host(port=port))}, "/backup").one_or_unreachable(NAME)
+        found = Surveyor({NAME: Remote(sshd.host(port=port))}, "/backup").read_or_unreachable(NAME)
     assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump, len(came)) == (True, False, 2)
     assert f"127.0.0.1 port {port} accepts the connection but closes it before login" in found.reason
@@ -98,7 +98,7 @@ def test_a_connection_closed_by_the_jump_host_is_attributed_to_it(sshd: Sshd, op
     with hanging_up() as (port, _):
         route_through_jump_host(operator_home, None, port)
         [host] = many(sshd, 1)
-        found = Surveyor({host.name: Remote(host)}, "/backup").one_or_unreachable(host.name)
+        found = Surveyor({host.name: Remote(host)}, "/backup").read_or_unreachable(host.name)
     assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump) == (True, True)
 

@@ -84,7 +84,7 @@ def test_the_survey_reports_a_bad_jump_host_key_as_a_jump_host_fault(
     known, jump = tmp_path / "known", start_sshd()
     known.touch()
     through_jump(operator_home, jump, known)
-    found = Surveyor({NAME: Remote(sshd.host(), connect_seconds=5)}, "/backup").one_or_unreachable(NAME)
+    found = Surveyor({NAME: Remote(sshd.host(), connect_seconds=5)}, "/backup").read_or_unreachable(NAME)
     assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump) == (True, True)
     assert found.reason.startswith("the jump host jump (")

@@ -68,7 +68,7 @@ def test_no_command_waits_for_the_holder(start_sshd: Start) -> None:
 
 def test_a_host_that_gives_no_session_counts_as_up(start_sshd: Start) -> None:
     with closing(Remote(start_sshd(config="MaxSessions 0").host(), connect_seconds=2)) as remote:
-        facts = Surveyor({NAME: remote}, "/backup").one_or_unreachable(NAME)
+        facts = Surveyor({NAME: remote}, "/backup").read_or_unreachable(NAME)
     assert isinstance(facts, UnreachableHost)
     assert facts.alive
     problem = unreachable_host_problem(facts, (), {NAME: facts})

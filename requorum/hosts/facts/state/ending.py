@@ -123,11 +123,11 @@ class _Run:
     def note(self, at: float, source: str, text: str) -> None:
         """Take in what the supervisor says of this run. The first statement about each detail counts."""
         end = self.end or Ending(at, at - self.began if self.began else 0)
-        if (match := _EXIT.search(text)) and end.status is None and not end.signal:
-            number = int(match[3] or match[4])
-            is_signal = match[2] in ("killed", "dumped") or 128 < number < 160
+        if (exited := _EXIT.search(text)) and end.status is None and not end.signal:
+            number = int(exited[3] or exited[4])
+            is_signal = exited[2] in ("killed", "dumped") or 128 < number < 160
             name = _SIGNALS.get(number % 128, str(number % 128)) if is_signal else ""
-            result = end.result or ("control" if (match[1] or "").lower() == "control" else "")
+            result = end.result or ("control" if (exited[1] or "").lower() == "control" else "")
             self.end = replace(end, status=None if name else number, signal=name, result=result)
         elif "OOM killer" in text or (source, text.strip()) == ("engine", "oom"):
             self.end = replace(end, result="oom-kill")
@@ -166,7 +166,7 @@ def parse(output: str) -> Ending | None:
     is_out_of_memory = end.signal == "KILL" and (bool(kills) or "OOMKilled:true" in lines)
     run = runs[-1]
     denied = _find_denied(run.errors, lines, values.get("User", ""))
-    stamps = [(float(match[1]), match[2]) for line in lines if (match := re.match(r"file ([\d.]+) (.+)", line))]
+    stamps = [(float(stamp[1]), stamp[2]) for line in lines if (stamp := re.match(r"file ([\d.]+) (.+)", line))]
     changed = [path for at, path in stamps if at > (run.began or end.at)]
     changed += [_RELOADED] * (values.get("NeedDaemonReload") == "yes")
     changed += (corrected := [path for path, (at, _) in denied.items() if at > end.at])

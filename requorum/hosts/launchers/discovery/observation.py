@@ -133,7 +133,9 @@ def _with_embedding(host: str, sources: Sources, source: ObservedSource) -> Obse
     if problem is None:
         return source
     # A program that is seen to run can be backed up, and a recovery that has fenced it must be able to roll back.
-    if embedded.is_seen_running(sources.found, program) or sources.inspect("exists", f"{conf.data_dir}/{FENCE_NAME}"):
+    if embedded.is_seen_running(sources.discovered, program) or sources.inspect(
+        "exists", f"{conf.data_dir}/{FENCE_NAME}"
+    ):
         return replace(source, embedded=problem)
     raise DiscoveryError(problem)
 
@@ -295,7 +297,7 @@ def _complete(
     known = combine(ranked)
     if not _list_unknown(sources, known):
         return known
-    has_traces = sources.found.processes or sources.found.data or has_definition or known.is_known("data-dir")
+    has_traces = sources.discovered.processes or sources.discovered.data or has_definition or known.is_known("data-dir")
     unknown = _describe_unknown(sources, known, peers)
     raise unknown.as_error(host, is_blank=not has_traces, stop_command=sources.launcher.stop)
 
@@ -321,7 +323,7 @@ def _describe_unknown(sources: Sources, known: Observation, peers: Sequence[Etcd
 
 
 def _identify(sources: Sources, known: Observation, peers: Sequence[EtcdConfig]) -> Observation:
-    addresses = (sources.remote.host.address, sources.found.specifiers.get("H", ""))
+    addresses = (sources.remote.host.address, sources.discovered.specifiers.get("H", ""))
     return Observation(other_members.ORIGIN).adding(others.find_identity(known, peers, addresses))
 
 
@@ -462,7 +464,7 @@ def _complete_launcher(
     if output.startswith("/"):
         paths.append(sources.on_host(output))
     elif output and not unit and not sources.container:  # The socket is the journal's.
-        unit = next((part for part in sources.found.processes[pid].split("/") if part.endswith(".service")), "")
+        unit = next((part for part in sources.discovered.processes[pid].split("/") if part.endswith(".service")), "")
     elif record and not pid:
         paths += record.launcher.log_files
         unit = unit or record.launcher.unit

@@ -65,7 +65,7 @@ class Sources:
     """Asks the host each question once. Every method raises RemoteError."""
 
     remote: Remote
-    found: Discovered
+    discovered: Discovered
     launcher: Launcher
     container: Container | None
     launch: Launch
@@ -106,7 +106,7 @@ class Sources:
         return host_path(path, self.launch.volumes) if self.launch.image and path else path
 
     def prefetch(self, commands: Sequence[Started]) -> None:
-        questions: list[tuple[str, ...]] = [("show_process", str(pid)) for pid in self.found.processes]
+        questions: list[tuple[str, ...]] = [("show_process", str(pid)) for pid in self.discovered.processes]
         questions += [("show_process", str(_TRIAL_PID), f"{GUARD}/observed"), ("show_modified", RECORD)]
         if not self.container:
             lines = " ".join([self.launcher.start, *(started.line for started in commands)])
@@ -118,9 +118,9 @@ class Sources:
     def read_processes(self) -> dict[int, Observation]:
         """Return the processes that may be the member. Requorum's temporary etcd has its own network, and is left out."""
         processes = {}
-        for pid, group in self.found.processes.items():
+        for pid, group in self.discovered.processes.items():
             is_own = self.container.id in group if self.container else self.answer("on-host", pid)
-            is_confined = not self.launch.image and pid in self.found.confined
+            is_confined = not self.launch.image and pid in self.discovered.confined
             process = self._read_process(pid) if is_own or is_confined else None
             if process and (is_own or self._has_data_on_host(pid, process)):
                 processes[pid] = process
@@ -173,7 +173,7 @@ class Sources:
         return replace(observation, settings=settings).adding({DIRECTORY: command.directory})
 
     def _read_config(self, path: str, pid: int) -> dict[str, str]:
-        is_hidden = pid in self.found.confined and not self._is_shared(pid, path)
+        is_hidden = pid in self.discovered.confined and not self._is_shared(pid, path)
         if not is_hidden and (on_host := self.on_host(path)):
             if on_host not in self.read:
                 self.ask([("print_file", on_host)])
@@ -218,7 +218,7 @@ class Sources:
         if paths := self.answer("unit").split():
             with suppress(ConfigError):
                 service = Service(
-                    paths, specifiers_of(self.launcher.unit, self.found.specifiers), Files(self.read.texts)
+                    paths, specifiers_of(self.launcher.unit, self.discovered.specifiers), Files(self.read.texts)
                 )
                 return [UserCommand(command, service.value("User") or "root") for command in service.commands()]
         return []
@@ -228,7 +228,9 @@ class Sources:
         paths: list[str] = []
         for call in commands:
             while True:
-                files = Files(dict.fromkeys(_LIBRARIES, "") | dict(self.read.texts), self.found.specifiers.get("H", ""))
+                files = Files(
+                    dict.fromkeys(_LIBRARIES, "") | dict(self.read.texts), self.discovered.specifiers.get("H", "")
+                )
                 starts = list(calls.find_starts(call, files))
                 if not self.ask(("show_text", path, "1") for path in files.absent):
                     break

@@ -147,7 +147,7 @@ def _foresee(
         if not isinstance(attempts[name], UndiscoveredError | EmptiedHost):
             return attempts[name]
         try:
-            return assuming.one_or_unreachable(name)
+            return assuming.read_or_unreachable(name)
         except UndiscoveredError:
             raise
         except RemoteError:  # The first question still stands.

@@ -221,7 +221,8 @@ def _check_same_image(host: str, source: ComposeSource, created: Created) -> tup
 def not_applied(host: str, source: ComposeSource, differences: Iterable[Difference], *, starts: bool) -> Problem:
     """Return the problem that the next container would differ. `starts` says whether the advice may start etcd."""
     project = source.project
-    summary = f"Re-creating the container {source.rendered.container} would change {'; '.join(one.text for one in differences)}."
+    changes = "; ".join(difference.text for difference in differences)
+    summary = f"Re-creating the container {source.rendered.container} would change {changes}."
     env_file = (f"{project.directory}/.env", *project.env_files)[-1]
     how = "on one host at a time" if starts else "which leaves etcd stopped, and rerun before you go on to another host"
     remedy = (

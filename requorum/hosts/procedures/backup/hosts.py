@@ -56,7 +56,7 @@ def survey_hosts(
 
     def read(name: str) -> HostFacts | RemoteError:
         try:
-            return surveyor.one(name)
+            return surveyor.read_host(name)
         except RemoteError as error:
             return error
 

@@ -38,7 +38,7 @@ def find_late_hosts(run: Run, number: float, role: str) -> list[str]:
 def read_learned(run: Run, name: str) -> HostFacts:
     """Survey a host after its trial start. Raises RemoteError, also if its settings are still unknown."""
     run.surveyor.add_peers(run.reached.values())
-    return run.surveyor.one(name)
+    return run.surveyor.read_host(name)
 
 
 def add_joiner(run: Run, facts: HostFacts) -> None:

@@ -251,7 +251,7 @@ def check_unreachable_stopped(cluster: Cluster) -> list[Problem]:
 
 def _explain_unfenced(host: EtcdHost, run: Run) -> list[str]:
     try:
-        facts = run.surveyor.one(host.name)
+        facts = run.surveyor.read_host(host.name)
     except RemoteError as error:
         return [f"{host.name} cannot be inspected: {error.found}", error.advice]
     return [] if facts.fenced else [f"{host.name} is reachable now. A rerun reports which cluster it belongs to."]
@@ -347,7 +347,7 @@ def _has_no_member(name: str, surveyor: Surveyor) -> bool:
     Any other error may come from a host that is booting.
     """
     try:
-        surveyor.one(name)
+        surveyor.read_host(name)
     except RemoteError as error:
         return isinstance(error, IdleHostError)
     return False

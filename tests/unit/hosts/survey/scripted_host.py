@@ -22,7 +22,7 @@ class Scripted(Surveyor):
     on_disk: DataDir | None = None
     logged: tuple[Event, ...] = ()
 
-    def one_or_unreachable(
+    def read_or_unreachable(
         self, name: str, known: HostFacts | UnreachableHost | None = None
     ) -> HostFacts | UnreachableHost:
         return self.first[name]

@@ -34,7 +34,7 @@ if (({is_active})); then echo ActiveState=active; else echo ActiveState=activati
         name(0): [replace(emptied(0), unit=pod_unit(node=state)) for state in ("activating", "active")],
         name(1): [emptied(1), later],
     }
-    monkeypatch.setattr(Surveyor, "one", lambda _, host: readings[host].pop(0))
+    monkeypatch.setattr(Surveyor, "read_host", lambda _, host: readings[host].pop(0))
     monkeypatch.setattr(pod, "settle_command", partial(pod.settle_command, seconds=seconds))
     shell = LocalShell(stand_in(tmp_path / "bin", "systemctl", systemctl))
     found, other = Surveyor(dict.fromkeys(readings, cast(Remote, shell)), "/backup").all().values()

@@ -140,10 +140,10 @@ def test_host_with_data_counts_as_lost_only_if_declared_lost_and_idle() -> None:
     with pytest.raises(UnexpectedOutputError, match="etcd data in /var/lib/etcd/member"):
         Surveyor(remotes, "/backup").all()
     lost = frozenset({name(2)})
-    assert Surveyor(remotes, "/backup", lost=lost).one_or_unreachable(name(2)).folders == ("/var/lib/etcd/member",)
+    assert Surveyor(remotes, "/backup", lost=lost).read_or_unreachable(name(2)).folders == ("/var/lib/etcd/member",)
     remotes[name(2)].more += "process=7 /system.slice/etcd.service\n"
     with pytest.raises(UnexpectedOutputError):
-        Surveyor(remotes, "/backup", lost=lost).one_or_unreachable(name(2))
+        Surveyor(remotes, "/backup", lost=lost).read_or_unreachable(name(2))
 
 
 @pytest.mark.parametrize("fact", ["process", "mark", "lock", "machine"])
@@ -259,7 +259,7 @@ def test_data_is_read_while_a_dead_host_is_still_timing_out() -> None:
     is_reading = threading.Event()
 
     class WithDeadHost(Scripted):
-        def one_or_unreachable(
+        def read_or_unreachable(
             self, name: str, known: HostFacts | UnreachableHost | None = None
         ) -> HostFacts | UnreachableHost:
             assert isinstance(self.first[name], HostFacts) or is_reading.wait(10)

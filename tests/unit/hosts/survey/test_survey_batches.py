@@ -53,7 +53,7 @@ def healthy_cluster() -> dict[str, Counted]:
 def test_one_batch_reads_a_host() -> None:
     """Each fact is read once, in one round trip after that of discovery."""
     remote = healthy()
-    facts = Surveyor({name(0): remote}, "/backup").one(name(0))  # type: ignore[dict-item]
+    facts = Surveyor({name(0): remote}, "/backup").read_host(name(0))  # type: ignore[dict-item]
     assert facts.api.is_healthy
     assert remote.calls == [DISCOVERY, EVERY]
 
@@ -76,7 +76,7 @@ def test_master_needs_no_extra_batch() -> None:
     remote = healthy()
     surveyor = Surveyor({name(0): remote}, "/backup", [OpenShiftPlatform(frozenset({name(0)})), FlannelPlatform()])  # type: ignore[dict-item]
     with pytest.raises(UnexpectedOutputError, match="a master's configuration"):  # the recording has none
-        surveyor.one(name(0))
+        surveyor.read_host(name(0))
     assert remote.calls == [DISCOVERY, EVERY | {"master", "flannel"}]
 
 
@@ -162,7 +162,7 @@ def test_facts_are_read_again_if_the_settings_have_changed_meanwhile() -> None:
     """The first batch inspected the directory that the old settings named."""
     remote = healthy()
     surveyor = Surveyor({name(0): remote}, "/backup")  # type: ignore[dict-item]
-    facts = surveyor.one(name(0))
+    facts = surveyor.read_host(name(0))
     assert remote.variables["etcd_data_dir"] == "/nowhere"
     remote.data = Path("/elsewhere")
     assert surveyor.again(facts, "conf", "machine").conf.data_dir == remote.variables["etcd_data_dir"] == "/elsewhere"
@@ -172,9 +172,9 @@ def test_facts_are_read_again_if_the_settings_have_changed_meanwhile() -> None:
 def test_reading_a_host_later_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch) -> None:
     """A host without a container is discovered only after its peers."""
     surveyor = Surveyor({name(0): healthy()}, "/backup")  # type: ignore[dict-item]
-    first = surveyor.one(name(0)).machine
+    first = surveyor.read_host(name(0)).machine
     monkeypatch.setattr("time.time", lambda: first.asked_at + 60)
-    later = surveyor.one(name(0)).machine
+    later = surveyor.read_host(name(0)).machine
     assert round(later.seconds_ahead_of(first)) == -60
     assert round(replace(later, clock=later.clock + 60).seconds_ahead_of(first)) == 0
 
@@ -184,7 +184,7 @@ def test_a_slow_login_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch, skew: in
     """The login takes 90 s, so the clock is read just before the answer arrives."""
     remote = healthy()
     surveyor = Surveyor({name(0): remote}, "/backup")  # type: ignore[dict-item]
-    prompt = surveyor.one(name(0)).machine
+    prompt = surveyor.read_host(name(0)).machine
     prompt = replace(prompt, asked_at=prompt.clock, answer_seconds=0.0)
     now = [prompt.clock]
     answer = remote.batch
@@ -195,7 +195,7 @@ def test_a_slow_login_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch, skew: in
 
     monkeypatch.setattr(remote, "batch", answer_slowly)
     monkeypatch.setattr("time.time", lambda: now[0])
-    slow = surveyor.one(name(0)).machine
+    slow = surveyor.read_host(name(0)).machine
     slow = replace(slow, clock=now[0] + skew)
     assert round(slow.clock_offset) == round(slow.seconds_ahead_of(prompt)) == reported
     assert round(prompt.seconds_ahead_of(slow)) == -reported

@@ -87,7 +87,7 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (Remote, "run", lambda remote, command, **_: fake.run(remote.name, command)),
         (Remote, "batch", _unexpected),
         (Remote, "fetch", _unexpected),
-        (Surveyor, "one_or_unreachable", lambda _, name, known=None: fake.facts(name)),
+        (Surveyor, "read_or_unreachable", lambda _, name, known=None: fake.facts(name)),
         (Surveyor, "again", lambda _, facts, *names: fake.facts(facts.name)),
         (Surveyor, "data", lambda _, facts: fake.data(facts.name)),
         (Surveyor, "crash", lambda _, facts: fake.crash(facts.name)),

@@ -76,9 +76,9 @@ def test_every_question_is_collected(monkeypatch: pytest.MonkeyPatch, given: Lau
             return leaderless(0)
         raise surveying._as_remote_error(error)
 
-    monkeypatch.setattr(Surveyor, "one", discover)
+    monkeypatch.setattr(Surveyor, "read_host", discover)
     surveyor = Surveyor({}, "/backup", hints={"known": Hints(launching=given)})
-    attempts = surveyor.attempt_each(["known", "running", "stopped", "broken", "emptied"], surveyor.one)
+    attempts = surveyor.attempt_each(["known", "running", "stopped", "broken", "emptied"], surveyor.read_host)
     questions = collect_questions(surveyor, attempts)
     commands = UNKNOWN | given
     stopped = replace(commands, settings={"name": "m2", "user": "VALUE"})

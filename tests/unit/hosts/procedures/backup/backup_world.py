@@ -95,7 +95,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
     monkeypatch.setattr("requorum.inventory.load", lambda path: inventory)
     monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
     monkeypatch.setattr(operations, "CONFIGURATION", PurePosixPath(tmp_path / "etc"))
-    monkeypatch.setattr(Surveyor, "one", lambda self, host: world.survey(host))
+    monkeypatch.setattr(Surveyor, "read_host", lambda self, host: world.survey(host))
     monkeypatch.setattr(
         backup_hosts, "Remote", lambda h: FakeRemote(h.name, tmp_path, damages=h.name in world.damaging)
     )
