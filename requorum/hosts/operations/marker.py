@@ -8,7 +8,7 @@ from dataclasses import replace
 from requorum.etcd.api.responses import Member
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.hosts.changes.files import RemoveFile, RemoveUnfinished, WriteFile
-from requorum.hosts.diagnosis.assessment.means import REPLACE
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.lineage import dropped_by_force
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.stopped import START, is_stopped

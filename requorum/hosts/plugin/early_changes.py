@@ -28,7 +28,7 @@ from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.operations.etcd import put_back
 from requorum.hosts.operations.fence import fence_host
 from requorum.hosts.procedures import inspection
-from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.procedures.registry import capabilities_of
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.cluster import EarlyChangeError
@@ -92,7 +92,7 @@ def find_sources(run: Run) -> dict[str, Process | str]:
 def _has_undecided_clusters(run: Run) -> bool:
     reached = list(run.reached.values())
     has_several = len({facts.cluster_id for facts in reached} - {None}) > 1
-    return has_several and bool(select_history(run.inventory, reached, means_of(run)).problems)
+    return has_several and bool(select_history(run.inventory, reached, capabilities_of(run)).problems)
 
 
 def put_data_back(run: Run, config: pytest.Config, write: Write) -> None:
@@ -139,7 +139,7 @@ def find_unfenced(run: Run) -> dict[str, Problem]:
     if runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory):
         return {}
     # A refusal also lists problems that assume decisions which the operator has not made yet.
-    present = (diagnosis.rollback or diagnose(inventory, run.survey, means=means_of(run))).problems
+    present = (diagnosis.rollback or diagnose(inventory, run.survey, capabilities=capabilities_of(run))).problems
     shown = (problem for problem in (diagnosis.rollback or diagnosis).problems if problem in present)
     return {
         problem.host: problem

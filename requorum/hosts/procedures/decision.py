@@ -24,7 +24,13 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import without_login
 from requorum.hosts.procedures.joiners import leave_out_unfit
 from requorum.hosts.procedures.outlook import look_ahead
-from requorum.hosts.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
+from requorum.hosts.procedures.registry import (
+    FOLLOW_UPS,
+    Procedures,
+    capabilities_of,
+    repairable_faults,
+    unknown_repairs,
+)
 from requorum.hosts.recovery.backups.fetch import check_reports_location
 from requorum.hosts.recovery.run import Login, Run
 from requorum.hosts.survey.authentication import LoginCheck
@@ -39,7 +45,9 @@ def give_verdict(run: Run) -> HostDiagnosis:
     run = run.with_diagnosis(None)
     procedures = Procedures(run).all
     ordinary = cache(
-        lambda: without_login.diagnose_start(run) or diagnose(run.inventory, run.survey, means=means_of(run))
+        lambda: (
+            without_login.diagnose_start(run) or diagnose(run.inventory, run.survey, capabilities=capabilities_of(run))
+        )
     )
     diagnosis = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
     for procedure in procedures:

@@ -8,9 +8,9 @@ from dataclasses import replace
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, Compare
 from requorum.hosts.diagnosis.assessment.histories import History, group_by_history, identity
-from requorum.hosts.diagnosis.assessment.hosts import Standing, as_stopped
-from requorum.hosts.diagnosis.assessment.means import HISTORIES, Compare
+from requorum.hosts.diagnosis.assessment.hosts import DataStatus, as_stopped
 from requorum.hosts.diagnosis.assessment.selection import ask_for_choice, compare_histories
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -37,10 +37,10 @@ class HistoryRepair(Repair):
         begun = self._pending()
         kept = {
             (assessment.host, identity(self.run.reached[assessment.host]))
-            for assessment in diagnosis.having(Standing.OWN)
+            for assessment in diagnosis.having(DataStatus.OWN)
         }
         details = dict(set(begun.details if begun else ()) - kept)
-        details |= {assessment.host: assessment.member for assessment in diagnosis.having(Standing.APART)}
+        details |= {assessment.host: assessment.member for assessment in diagnosis.having(DataStatus.OTHER_HISTORY)}
         # The evidence has the table of histories, and a refusal must not call the undecided repair pending.
         planned = self._with_work(diagnosis, self._work(details.keys(), details))
         return replace(planned, proof=diagnosis.proof) if diagnosis.other_cluster and not begun else planned
@@ -80,8 +80,8 @@ class HistoryRepair(Repair):
         return can_spare_a_member(self.run, Moment.AFTER_JOINS)
 
     def findings(self) -> Iterable[Problem]:
-        apart = self.run.current_diagnosis.having(Standing.APART)
-        return [Problem("split-history", assessment.host, assessment.reason) for assessment in apart]
+        other_histories = self.run.current_diagnosis.having(DataStatus.OTHER_HISTORY)
+        return [Problem("split-history", assessment.host, assessment.reason) for assessment in other_histories]
 
     def results(self) -> Iterator[Item]:
         """Yield the repair, and the restart that clients need unless a revision bump makes them list again."""

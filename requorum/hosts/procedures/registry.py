@@ -9,7 +9,7 @@ from requorum import __version__
 from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.hosts.clients.patroni.fixture import add_patroni
-from requorum.hosts.diagnosis.assessment.means import Means
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.abort.changed_hosts import accept_changed_hosts as accept_changed_hosts
 from requorum.hosts.procedures.abort.procedure import AbortProcedure
@@ -77,9 +77,9 @@ def check_backups(run: Run) -> list[Problem]:
     return problems
 
 
-def means_of(run: Run) -> Means:
+def capabilities_of(run: Run) -> Capabilities:
     names, histories = {kind.name for kind in REPAIRS if kind(run).may_begin}, HistoryRepair(run)
-    return Means(names, CertificateRepair(run).renewed(), histories.compare if histories.may_begin else None)
+    return Capabilities(names, CertificateRepair(run).renewed(), histories.compare if histories.may_begin else None)
 
 
 def unknown_repairs(run: Run) -> list[Problem]:

@@ -10,8 +10,8 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import rerun_with
 from requorum.etcd.alarms import CORRUPT
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, DECLARED_LOST, REQUESTED
-from requorum.hosts.diagnosis.assessment.means import REPLACE
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.verdict.restart import RestartPlan

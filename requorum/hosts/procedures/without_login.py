@@ -15,7 +15,7 @@ from requorum.hosts.diagnosis.preflight.authentication import denial
 from requorum.hosts.diagnosis.preflight.stopped import START
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.procedures.registry import capabilities_of
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.without_login import without_denials
 from requorum.run.verdict import Verdict
@@ -28,7 +28,9 @@ def diagnose_start(run: Run) -> HostDiagnosis | None:
     """Return the diagnosis if running members deny access, and all that is needed is a start. Otherwise return None."""
     if run.inventory.etcd.auth or not _find_denials(run):
         return None
-    diagnosis = diagnose(run.inventory, without_denials(run.survey), means=replace(means_of(run), compare=None))
+    diagnosis = diagnose(
+        run.inventory, without_denials(run.survey), capabilities=replace(capabilities_of(run), compare=None)
+    )
     return replace(diagnosis, lacks_login=True) if _is_only_a_start(run, diagnosis) else None
 
 

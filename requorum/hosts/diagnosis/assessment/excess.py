@@ -20,7 +20,7 @@ from requorum.common.wording import as_sentence, lines, rerun_with
 from requorum.etcd.storage.keyless import USERS, find_lacking, lacks_users
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.wal.fork import Fork, Writes
-from requorum.hosts.diagnosis.assessment.means import Compare
+from requorum.hosts.diagnosis.assessment.capabilities import Compare
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, revision_of
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
 from requorum.hosts.diagnosis.wording import salvage_command

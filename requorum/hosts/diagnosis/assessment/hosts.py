@@ -18,8 +18,8 @@ from requorum.common.wording import as_sentence
 from requorum.etcd.api.responses import Api
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE, Capabilities, recorded_details
 from requorum.hosts.diagnosis.assessment.histories import has_history, identity, is_damaged, voter_ids
-from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE, Means, recorded_details
 from requorum.hosts.diagnosis.assessment.origins import is_blank
 from requorum.hosts.diagnosis.assessment.selection import Selection, select_history
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
@@ -39,7 +39,7 @@ BOOTSTRAPPED = "Its data is gone, and it has bootstrapped another cluster."
 OTHER_HISTORY = "Its data belongs to another history."
 
 
-class Standing(Enum):
+class DataStatus(Enum):
     """What a host has, compared with the kept data. A reached host gets a new member unless it is `OWN`."""
 
     OWN = auto()
@@ -50,7 +50,7 @@ class Standing(Enum):
     """The data of a member that cannot continue with it, or is not to."""
     STALE = auto()
     """The data of a member that the kept cluster has removed."""
-    APART = auto()
+    OTHER_HISTORY = auto()
     """Another history, or a copy of another member's data."""
     REJOINED = auto()
     """Only what it has received since it lost its data and rejoined under its old ID."""
@@ -61,7 +61,7 @@ class Standing(Enum):
 @dataclass(frozen=True)
 class Assessment:
     host: str
-    standing: Standing
+    status: DataStatus
     member: str = ""
     """What identifies its data in a marker: the member ID in hex or, for another history, its `identity`."""
     reason: str = ""
@@ -84,7 +84,7 @@ def assess_discarded(selection: Selection) -> list[Assessment]:
         reason = BOOTSTRAPPED if is_bootstrapped else OTHER_HISTORY
         is_unsafe = _is_unsafe_to_start(facts, selection, is_bootstrapped=is_bootstrapped)
         assessments.append(
-            Assessment(facts.name, Standing.APART, identity(facts), reason, is_unsafe_to_start=is_unsafe)
+            Assessment(facts.name, DataStatus.OTHER_HISTORY, identity(facts), reason, is_unsafe_to_start=is_unsafe)
         )
     return assessments
 
@@ -108,7 +108,7 @@ def note_interference(survey: Survey, selection: Selection) -> Survey:
     """Return the survey with what the running members of other histories do to the kept ones."""
     noted = dict(survey)
     # What these serve comes from the other cluster's leader, so only their disks count.
-    for facts in selection.entangled:
+    for facts in selection.in_mixed_quorum:
         noted[facts.name] = as_stopped(facts, facts.on_disk)
     # A running copy of a kept member takes that member's connections, so sound members stop responding.
     # Without this note they would be blamed for it, and offered for replacement.
@@ -131,7 +131,7 @@ def find_discarded_before_abort(inventory: Inventory, survey: Survey) -> list[st
     The markers of earlier releases do not record a bootstrapped cluster.
     """
     reached = reached_hosts(survey)
-    selection = select_history(inventory, reached, Means(discarded=recorded_details(reached, HISTORIES)))
+    selection = select_history(inventory, reached, Capabilities(discarded=recorded_details(reached, HISTORIES)))
     discarded = [facts.name for facts in selection.settled]
     if not selection.problems:  # While a decision is missing, the selection is only a recommendation.
         discarded += selection.bootstrapped
@@ -196,19 +196,19 @@ def assess_hosts(
     def assess(name: str) -> Assessment:
         facts = survey[name]
         if not isinstance(facts, HostFacts):
-            return Assessment(name, Standing.UNINSPECTED)
+            return Assessment(name, DataStatus.UNINSPECTED)
         member = _hex_id(facts)
         # This comes first, because a replacement that has already removed the member would make it look stale.
         if name in begun:
-            return Assessment(name, Standing.FAULTY, member, begun[name])
+            return Assessment(name, DataStatus.FAULTY, member, begun[name])
         if facts not in current:
-            return Assessment(name, Standing.STALE, member)
+            return Assessment(name, DataStatus.STALE, member)
         reason = _find_fault(facts, inventory, current, sound, rejected.get(name, ""))
         if name in given_up:
             reason = DAMAGED_HAS_MORE
         if reason:
-            return Assessment(name, Standing.FAULTY, member, reason, _describe_error(facts.data))
-        return Assessment(name, Standing.OWN if has_history(facts) else Standing.EMPTY, member)
+            return Assessment(name, DataStatus.FAULTY, member, reason, _describe_error(facts.data))
+        return Assessment(name, DataStatus.OWN if has_history(facts) else DataStatus.EMPTY, member)
 
     return [assess(name) for name in survey]
 

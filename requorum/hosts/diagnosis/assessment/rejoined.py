@@ -16,7 +16,7 @@ from requorum.common.wording import lines
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.hosts.diagnosis.assessment.histories import History
-from requorum.hosts.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus
 from requorum.hosts.diagnosis.assessment.selection import Selection
 from requorum.hosts.diagnosis.bump import can_bump
 from requorum.hosts.diagnosis.keep_stopped import stays_stopped
@@ -68,7 +68,7 @@ class RejoinedVoters:
 
     def assess(self) -> list[Assessment]:
         reason = "Its own data is gone. It has only what it has received since it rejoined."
-        return [Assessment(facts.name, Standing.REJOINED, reason=reason) for facts in self.hosts]
+        return [Assessment(facts.name, DataStatus.REJOINED, reason=reason) for facts in self.hosts]
 
 
 def find_rejoined_voters(kept: Sequence[HostFacts]) -> RejoinedVoters | None:

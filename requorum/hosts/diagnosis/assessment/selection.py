@@ -20,6 +20,14 @@ from requorum.common.wording import Routine, command, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
+from requorum.hosts.diagnosis.assessment.capabilities import (
+    HISTORIES,
+    REPLACE,
+    Capabilities,
+    Compare,
+    Shortfall,
+    recorded_details,
+)
 from requorum.hosts.diagnosis.assessment.excess import has_more_writes, stored_index
 from requorum.hosts.diagnosis.assessment.histories import (
     History,
@@ -31,7 +39,6 @@ from requorum.hosts.diagnosis.assessment.histories import (
     is_damaged,
     voter_ids,
 )
-from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE, Compare, Means, Shortfall, recorded_details
 from requorum.hosts.diagnosis.assessment.origins import find_owner, forced_changes, is_restored, revision_of
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
@@ -87,7 +94,7 @@ class Selection:
         return names
 
     @property
-    def entangled(self) -> list[HostFacts]:
+    def in_mixed_quorum(self) -> list[HostFacts]:
         """The kept members that have a quorum only with discarded ones, because Raft mistakes them for one cluster."""
         if self.kept is None:
             return []
@@ -96,12 +103,12 @@ class Selection:
             if facts.api.is_healthy:
                 voters_of_others |= voter_ids(facts)
         healthy = [facts for facts in self.kept.hosts if facts.api.is_healthy]
-        entangled = []
+        in_mixed_quorum = []
         for facts in healthy:
             has_own_quorum = len(healthy) >= quorum_of(len(voter_ids(facts)))
             if own_id(facts) in voters_of_others and not has_own_quorum:
-                entangled.append(facts)
-        return entangled
+                in_mixed_quorum.append(facts)
+        return in_mixed_quorum
 
     @property
     def exposed(self) -> list[str]:
@@ -110,7 +117,7 @@ class Selection:
         if self.kept is None or not has_other_leader:
             return []
         running = [facts for facts in self.kept.hosts if facts.unit.is_running or facts.processes]
-        return [facts.name for facts in running if not facts.api.is_healthy or facts in self.entangled]
+        return [facts.name for facts in running if not facts.api.is_healthy or facts in self.in_mixed_quorum]
 
     def describe(self) -> tuple[str, ...]:
         """Return the table of the histories, what sets them apart, and what each choice loses. It shows no values."""
@@ -164,7 +171,7 @@ class Selection:
 
     def keeps_every_write(self, inventory: Inventory) -> bool:
         """Return whether it is established that nothing is lost with the other histories."""
-        return not (self.settled or self.entangled or self._accepts_loss(inventory))
+        return not (self.settled or self.in_mixed_quorum or self._accepts_loss(inventory))
 
     def _accepts_loss(self, inventory: Inventory) -> bool:
         # A discarded member that is still running can accept writes until it is fenced.
@@ -174,7 +181,7 @@ class Selection:
     def describe_loss(self, inventory: Inventory) -> str:
         """Return what is lost with the other histories. It has no counts, since they change while clients write."""
         names = names_of(self.discarded)
-        mixed = names_of(self.entangled)
+        mixed = names_of(self.in_mixed_quorum)
         text = f"The survivor has every write that is on {names}."
         if self._accepts_loss(inventory):
             text = f"Any write that is only on {names} is lost, as {acceptance(inventory)} allows. It stays in the backups."
@@ -185,14 +192,14 @@ class Selection:
         return lines(text, mixed and f"{mixed} is serving with that cluster, and keeps what it has received from it.")
 
 
-def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> Selection:
+def select_history(inventory: Inventory, reached: Sequence[HostFacts], capabilities: Capabilities) -> Selection:
     """Return the history of the named survivor, or else the recommended one, and any decision that is missing."""
-    discarded = _find_discarded_earlier(inventory, reached, means)
-    histories = _group_undecided(inventory, reached, discarded, can_compare=means.compare is not None)
+    discarded = _find_discarded_earlier(inventory, reached, capabilities)
+    histories = _group_undecided(inventory, reached, discarded, can_compare=capabilities.compare is not None)
     if not histories:
         return Selection(settled=tuple(discarded))
 
-    keeping = partial(compare_histories, histories=histories, compare=means.compare)
+    keeping = partial(compare_histories, histories=histories, compare=capabilities.compare)
     named = _find_named_history(inventory, histories)
     kept = named or _recommend(inventory, _find_originals(histories), keeping)
 
@@ -207,10 +214,10 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     # These two questions are not asked again about data that was discarded earlier. Only its loss still counts.
     needs_choice = _needs_choice(inventory, kept, selection)
     strangers = _unnamed_strangers(inventory, kept, selection)
-    if _is_discard_final(discarded, reached, means):
+    if _is_discard_final(discarded, reached, capabilities):
         selection = replace(selection, settled=tuple(discarded))
     else:
-        compared_again = compare_histories(kept, group_by_history(discarded), means.compare)
+        compared_again = compare_histories(kept, group_by_history(discarded), capabilities.compare)
         selection = replace(selection, others=selection.others + compared_again.others)
 
     if not strangers and _is_decided(inventory, selection, is_named=named is not None, needs_choice=needs_choice):
@@ -233,13 +240,15 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     return replace(selection, alternatives=_compare_alternatives(kept, histories, keeping), problems=(problem,))
 
 
-def _find_discarded_earlier(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> list[HostFacts]:
+def _find_discarded_earlier(
+    inventory: Inventory, reached: Sequence[HostFacts], capabilities: Capabilities
+) -> list[HostFacts]:
     """Return the hosts that still have data which this recovery has already decided to discard.
 
     A resumed run keeps that choice, even if the other history has more data by now. The record covers only the data that
     it identifies. By naming one of these hosts as the survivor, the operator chooses again.
     """
-    recorded = recorded_details(reached, HISTORIES) | dict(means.discarded)
+    recorded = recorded_details(reached, HISTORIES) | dict(capabilities.discarded)
     discarded = [facts for facts in reached if facts.has_data and recorded.get(facts.name) == identity(facts)]
     if any(facts.name == inventory.etcd.survivor for facts in discarded):
         return []
@@ -330,13 +339,13 @@ def _find_history_of(database: HostFacts, histories: Sequence[History]) -> Histo
     return None
 
 
-def _is_discard_final(discarded: Sequence[HostFacts], reached: Sequence[HostFacts], means: Means) -> bool:
+def _is_discard_final(discarded: Sequence[HostFacts], reached: Sequence[HostFacts], capabilities: Capabilities) -> bool:
     """Return whether the discarded data has been compared for the last time.
 
     Clients can write to it until it is fenced, so it is compared once more after the fence. Either this run has done that,
     or the recovery is past that step and the fences are still in place.
     """
-    if means.discarded:
+    if capabilities.discarded:
         return True
     has_continued = any(facts.forced_by_marker or facts.moved_aside for facts in reached)
     return has_continued and all(facts.fenced for facts in discarded)
@@ -495,7 +504,7 @@ def _is_unwanted(inventory: Inventory, history: History) -> bool:
 
 def _needs_choice(inventory: Inventory, kept: History, selection: Selection) -> bool:
     """Return whether the operator has to name the survivor even if no write is lost."""
-    if selection.entangled:
+    if selection.in_mixed_quorum:
         return True  # The kept members serve clients, and would lose their quorum with the discarded ones.
     return any(_may_be_wanted(inventory, history, kept) for history, _ in selection.others)
 

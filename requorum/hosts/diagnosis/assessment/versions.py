@@ -17,7 +17,7 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import lines, rerun_with
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.hosts.diagnosis.assessment.means import REPLACE, recorded_details
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE, recorded_details
 from requorum.hosts.diagnosis.assessment.origins import revision_of
 from requorum.hosts.diagnosis.preflight.start_failures import hosts_with_alarm
 from requorum.hosts.facts.host import Agreement, HostFacts

@@ -16,7 +16,7 @@ The survivor is chosen in three steps. Each keeps the most data, unless `consent
    Otherwise `assessment.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
    from it. If the newest data cannot be forced, it asks for a salvage.
 
-The diagnosis does no I/O, except through `Means.compare`.
+The diagnosis does no I/O, except through `Capabilities.compare`.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from dataclasses import replace
 
 from requorum.common.wording import Routine
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.hosts.diagnosis.assessment.capabilities import NO_CAPABILITIES, Capabilities
 from requorum.hosts.diagnosis.assessment.excess import describe_excess
 from requorum.hosts.diagnosis.assessment.histories import History
-from requorum.hosts.diagnosis.assessment.hosts import Standing, assess_discarded, note_interference
-from requorum.hosts.diagnosis.assessment.means import NO_MEANS, Means
+from requorum.hosts.diagnosis.assessment.hosts import DataStatus, assess_discarded, note_interference
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.rejoined import find_rejoined_voters
 from requorum.hosts.diagnosis.assessment.selection import Selection, select_history
@@ -50,16 +50,18 @@ from requorum.run.loss import SINCE_FORCED, Loss
 from requorum.run.verdict import Verdict as Verdict
 
 
-def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -> HostDiagnosis:
+def diagnose(inventory: Inventory, survey: Survey, *, capabilities: Capabilities = NO_CAPABILITIES) -> HostDiagnosis:
     """Return the diagnosis of a cluster, given what was read from each etcd host."""
-    surveyed = Surveyed(inventory, _note_means(survey, means), means)
+    surveyed = Surveyed(inventory, _note_capabilities(survey, capabilities), capabilities)
     early = _find_interrupted_work(surveyed) or _check_survey(surveyed)
     if early:
         return early
-    selection = select_history(inventory, surveyed.reached, means)
+    selection = select_history(inventory, surveyed.reached, capabilities)
     if selection.problems:
         return _name_root_cause(_ask_for_history(selection), surveyed)
-    hosts = classify(inventory, note_interference(surveyed.survey, selection), means, assess_discarded(selection))
+    hosts = classify(
+        inventory, note_interference(surveyed.survey, selection), capabilities, assess_discarded(selection)
+    )
     diagnosis = _judge(hosts)
     diagnosis = _consider_rejoined_voters(diagnosis, hosts)
     diagnosis = _check_stoppable(diagnosis, surveyed)
@@ -67,22 +69,24 @@ def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -
     return _name_root_cause(diagnosis, surveyed)
 
 
-def _note_means(survey: Survey, means: Means) -> Survey:
+def _note_capabilities(survey: Survey, capabilities: Capabilities) -> Survey:
     """Note on each host whether the run can start its member, and which certificates it will have replaced by then."""
     noted = dict(survey)
-    if not means.repairs and not means.renewed:
+    if not capabilities.repairs and not capabilities.renewed:
         return noted
     reached = reached_hosts(survey)
     has_quorum = any(facts.api.is_healthy for facts in reached)
     for facts in reached:
         data = facts.data
-        renewed = means.renewed.get(facts.name, ())
+        renewed = capabilities.renewed.get(facts.name, ())
         # A member with an invalid certificate cannot be queried, but may still follow the quorum. Its database then
         # changes while it is read. That must not block the run that replaces the certificate.
         if renewed and has_quorum:
             data = _ignore_busy_database(data)
         certificates = replace(facts.certificates, renewed=renewed)
-        noted[facts.name] = replace(facts, data=data, certificates=certificates, may_start=START in means.repairs)
+        noted[facts.name] = replace(
+            facts, data=data, certificates=certificates, may_start=START in capabilities.repairs
+        )
     return noted
 
 
@@ -120,7 +124,7 @@ def _check_survey(surveyed: Surveyed) -> HostDiagnosis | None:
     # One command has to include the decisions that follow once the chosen copy is put back.
     later = with_chosen_copy(surveyed.inventory, surveyed.survey)
     if later:
-        following = diagnose(surveyed.inventory, later, means=replace(surveyed.means, compare=None))
+        following = diagnose(surveyed.inventory, later, capabilities=replace(surveyed.capabilities, compare=None))
         problems += [problem for problem in following.problems if problem.decisions]
     return unproven((), problems)
 
@@ -133,7 +137,7 @@ def _ask_for_history(selection: Selection) -> HostDiagnosis:
 def _judge(hosts: Hosts) -> HostDiagnosis:
     """Return the mildest plan that can work for the kept history, or the refusal of the first rule that objects."""
     assessed = tuple(hosts.assessments.values())
-    unreplaced = tuple(assessment for assessment in assessed if assessment.standing is not Standing.FAULTY)
+    unreplaced = tuple(assessment for assessment in assessed if assessment.status is not DataStatus.FAULTY)
     problems = first_objection(rules.EVERY_CLUSTER, hosts)
     if problems:
         return replace(unproven((), problems), assessments=unreplaced, excess=hosts.undecided_excess)
@@ -177,8 +181,8 @@ def _consider_rejoined_voters(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDia
         return diagnosis
     if rejoined.allows_bump(hosts.inventory):
         survey = note_interference(hosts.survey, rejoined.selection)
-        discarded = (*diagnosis.having(Standing.APART), *rejoined.assess())
-        forced = _judge(classify(hosts.inventory, survey, hosts.means, discarded))
+        discarded = (*diagnosis.having(DataStatus.OTHER_HISTORY), *rejoined.assess())
+        forced = _judge(classify(hosts.inventory, survey, hosts.capabilities, discarded))
         # If the force is refused, a cluster that serves keeps its ordinary plan, and does without the bump.
         if forced.acts or not rejoined.survivor.api.is_healthy:
             # That judgement only assumes that there is no quorum, so its proof must not claim it.

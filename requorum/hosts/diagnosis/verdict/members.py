@@ -15,18 +15,18 @@ from requorum.common.consent import LossKind
 from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
+from requorum.hosts.diagnosis.assessment.capabilities import FREE_SPACE, NO_CAPABILITIES, REPLACE, Capabilities
 from requorum.hosts.diagnosis.assessment.excess import Excess, find_excess, find_kept, find_undecided
 from requorum.hosts.diagnosis.assessment.hosts import (
     BOOTSTRAPPED,
     OTHER_HISTORY,
     Assessment,
-    Standing,
+    DataStatus,
     assess_hosts,
     find_begun_replacements,
     find_request,
     find_sound,
 )
-from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, candidates
 from requorum.hosts.diagnosis.assessment.versions import Disagreement, find_disagreement
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
@@ -94,7 +94,7 @@ class Surveyed:
 
     inventory: Inventory
     survey: Survey
-    means: Means
+    capabilities: Capabilities
 
     @cached_property
     def reached(self) -> list[HostFacts]:
@@ -126,18 +126,18 @@ class Hosts(Surveyed):
     undecided_excess: tuple[Excess, ...] = ()
     """The writes in `excess` whose loss neither the operator nor an unfinished recovery has accepted."""
 
-    def having(self, standing: Standing) -> dict[str, Assessment]:
-        return {name: assessment for name, assessment in self.assessments.items() if assessment.standing is standing}
+    def having(self, status: DataStatus) -> dict[str, Assessment]:
+        return {name: assessment for name, assessment in self.assessments.items() if assessment.status is status}
 
     @property
     def replaced(self) -> dict[str, Assessment]:
         """The members that have data and are replaced all the same, by host."""
-        return self.having(Standing.FAULTY)
+        return self.having(DataStatus.FAULTY)
 
     @property
     def rejoined(self) -> dict[str, Assessment]:
         """The hosts that count as emptied, although they have rejoined under their old IDs since."""
-        return self.having(Standing.REJOINED)
+        return self.having(DataStatus.REJOINED)
 
     @property
     def stale(self) -> list[HostFacts]:
@@ -293,11 +293,14 @@ def find_emptied_joiners(inventory: Inventory, survey: Survey) -> list[str]:
 
 
 def classify(
-    inventory: Inventory, survey: Survey, means: Means = NO_MEANS, discarded: Iterable[Assessment] = ()
+    inventory: Inventory,
+    survey: Survey,
+    capabilities: Capabilities = NO_CAPABILITIES,
+    discarded: Iterable[Assessment] = (),
 ) -> Hosts:
     """Classify the hosts. Those that are `discarded` have their assessments already, and their data does not count."""
-    apart = {assessment.host: assessment for assessment in discarded}
-    kept = [facts for facts in reached_hosts(survey) if facts.name not in apart]
+    other_histories = {assessment.host: assessment for assessment in discarded}
+    kept = [facts for facts in reached_hosts(survey) if facts.name not in other_histories]
     removed_by = find_stale_members(kept)
     current = [facts for facts in kept if facts.name not in removed_by]
 
@@ -309,7 +312,7 @@ def classify(
     # A healthy member is rejected only by a run that has the steps to replace it.
     disagreement = None
     rejected = {}
-    if REPLACE in means.repairs:
+    if REPLACE in capabilities.repairs:
         for facts in current:
             request = find_request(inventory, facts.name)
             if request and facts.api.is_healthy:
@@ -320,22 +323,22 @@ def classify(
 
     # A member that cannot start may have writes that the sound ones lack. It is replaced once their loss is accepted.
     sound = find_sound(inventory, survey, ranked)
-    excess = find_excess(current, find_kept(inventory, current, sound), means.compare)
+    excess = find_excess(current, find_kept(inventory, current, sound), capabilities.compare)
     undecided = find_undecided(excess, inventory, find_begun_replacements(inventory, survey))
     ahead = [member.host for member in excess if member not in undecided]
     own = assess_hosts(inventory, survey, current, sound, rejected, ahead)
-    assessed = {assessment.host: assessment for assessment in own} | apart
+    assessed = {assessment.host: assessment for assessment in own} | other_histories
     return Hosts(
         inventory=inventory,
         survey=survey,
-        discarded=apart.keys(),
+        discarded=other_histories.keys(),
         assessments=assessed,
         removed_by=removed_by,
-        lost_survivors=_find_lost_survivors(inventory, survey, kept, current, apart),
+        lost_survivors=_find_lost_survivors(inventory, survey, kept, current, other_histories),
         candidates=tuple(replace(candidate, fault=assessed[candidate.name].reason) for candidate in ranked),
         join_rollback=unfinished_join_rollback(current),
         disagreement=disagreement,
-        means=means,
+        capabilities=capabilities,
         excess=tuple(excess),
         undecided_excess=tuple(undecided),
     )
@@ -346,11 +349,11 @@ def _find_lost_survivors(
     survey: Survey,
     kept: list[HostFacts],
     current: list[HostFacts],
-    apart: Mapping[str, Assessment],
+    other_histories: Mapping[str, Assessment],
 ) -> dict[str, LostSurvivor]:
     """Return the survivors of earlier recoveries whose writes are gone, unless that loss has been dealt with."""
     restored = find_restored_cluster(kept)
-    reasons = {name: assessment.reason for name, assessment in apart.items()}
+    reasons = {name: assessment.reason for name, assessment in other_histories.items()}
     lost_survivors = {}
     for name, lost in find_lost_survivors(inventory, survey, current, reasons).items():
         # A later restore has discarded those writes already. The IDs of recoveries sort by time.
@@ -411,7 +414,7 @@ def _has_marker(hosts: Hosts) -> bool:
 
 def _find_out_of_space(hosts: Hosts, healthy: list[HostFacts], anchor: HostFacts) -> tuple[str, ...]:
     """Return the hosts with a NOSPACE alarm, unless a repair or the rest of a forced start is going to clear it."""
-    if FREE_SPACE in hosts.means.repairs or anchor.forced or anchor.needs_verification:
+    if FREE_SPACE in hosts.capabilities.repairs or anchor.forced or anchor.needs_verification:
         return ()
     return tuple(hosts_with_alarm(healthy, "NOSPACE"))
 
@@ -431,7 +434,7 @@ def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_wri
         state = MemberState.HEALTHY
     elif hosts.inventory.consent.keeps_stopped(host):
         state = MemberState.NO_USABLE_DATA  # This also ends a join that has begun.
-    elif not member.client_urls and host not in hosts.having(Standing.APART):
+    elif not member.client_urls and host not in hosts.having(DataStatus.OTHER_HISTORY):
         # A member publishes its client URLs when it first starts, so this one was only added. A host with another
         # history cannot simply start it, because etcd would continue with that history.
         state = MemberState.JOINING

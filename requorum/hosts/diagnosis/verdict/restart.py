@@ -16,7 +16,7 @@ from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.wording import lines, rerun_with
 from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.assessment.hosts import DataStatus
 from requorum.hosts.diagnosis.hazards.misplaced_data import has_unverified_copy
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.lineage import can_follow, removed_by
@@ -294,7 +294,7 @@ def can_restart(member: HostFacts, hosts: Hosts) -> bool:
     """Return whether the other hosts allow the advice to restart a member."""
     if hosts.discarded or hosts.stale:
         return False  # Another history or the old cluster could win the election that follows.
-    emptied = hosts.having(Standing.EMPTY)
+    emptied = hosts.having(DataStatus.EMPTY)
     if any(facts.name in emptied and not facts.fenced for facts in hosts.current):
         return False  # An emptied voter could elect a member that lacks committed writes.
 

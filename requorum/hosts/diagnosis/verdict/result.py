@@ -10,7 +10,7 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.diagnosis.assessment.excess import Excess
-from requorum.hosts.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing
+from requorum.hosts.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, DataStatus
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.verdict.members import Surveyed, may_join
 from requorum.inventory import Inventory
@@ -50,18 +50,18 @@ class HostDiagnosis(Diagnosis):
     def snapshot(self) -> Snapshot | None:
         return self.plan(RestorePlan).snapshot
 
-    def having(self, standing: Standing) -> tuple[Assessment, ...]:
-        return tuple(assessment for assessment in self.assessments if assessment.standing is standing)
+    def having(self, status: DataStatus) -> tuple[Assessment, ...]:
+        return tuple(assessment for assessment in self.assessments if assessment.status is status)
 
     @property
     def replaced(self) -> tuple[Assessment, ...]:
         """The members that have data and are replaced all the same."""
-        return self.having(Standing.FAULTY)
+        return self.having(DataStatus.FAULTY)
 
     @property
     def other_cluster(self) -> tuple[str, ...]:
         """The hosts that still have a history which is not kept."""
-        return tuple(assessment.host for assessment in self.having(Standing.APART))
+        return tuple(assessment.host for assessment in self.having(DataStatus.OTHER_HISTORY))
 
     @property
     def discarded(self) -> tuple[str, ...]:
@@ -76,7 +76,7 @@ class HostDiagnosis(Diagnosis):
     @property
     def rejoined(self) -> tuple[str, ...]:
         """The hosts that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
-        return tuple(assessment.host for assessment in self.having(Standing.REJOINED))
+        return tuple(assessment.host for assessment in self.having(DataStatus.REJOINED))
 
 
 def roles_alone(hosts: Surveyed, verdict: Verdict, survivor: str, loss: Loss, proof: tuple[str, ...]) -> HostDiagnosis:

@@ -23,10 +23,10 @@ from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.member_names import member_names
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.excess import ask_about_excess
 from requorum.hosts.diagnosis.assessment.histories import has_history
-from requorum.hosts.diagnosis.assessment.hosts import Standing, find_request
-from requorum.hosts.diagnosis.assessment.means import REPLACE
+from requorum.hosts.diagnosis.assessment.hosts import DataStatus, find_request
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
 from requorum.hosts.diagnosis.ending import causes_of, describe_ending, hints_of, remedy_for
@@ -192,7 +192,7 @@ def damaged_member_ahead(hosts: Hosts) -> list[Problem]:
     # While the operator decides, an emptied voter could give a lagging member a quorum, unless there is one already.
     voters = []
     if not hosts.healthy:
-        emptied = hosts.having(Standing.EMPTY)
+        emptied = hosts.having(DataStatus.EMPTY)
         # A database without a WAL may have the very writes in question, so its host is not said to have no data.
         voters = [facts for facts in hosts.current if facts.name in emptied and not facts.db_only_revision]
     return [*emptied_voter_problems(voters), ask_about_excess(hosts.undecided_excess, hosts.inventory)]
@@ -680,7 +680,7 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     keep = flags_for(LossKind.CORRUPT_ALARM, hosts.inventory.etcd.survivor or reporting[0])
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
-    if REPLACE not in hosts.means.repairs:  # No flag helps a run that lacks the steps.
+    if REPLACE not in hosts.capabilities.repairs:  # No flag helps a run that lacks the steps.
         remedy = "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py."
         keep = Decisions()
     return [Problem("alarm-corrupt", "", summary, remedy, keep, Evidence.CONFLICTING_DATA)]

@@ -9,7 +9,7 @@ from requorum.common.text import plural
 from requorum.common.wording import Routine, lines
 from requorum.etcd.api.member_names import member_name
 from requorum.etcd.storage.membership import has_quorum_without, voter_ids_of
-from requorum.hosts.diagnosis.assessment.hosts import Standing
+from requorum.hosts.diagnosis.assessment.hosts import DataStatus
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
@@ -245,8 +245,10 @@ def _find_forced_log(outage: Outage, survivor: Candidate) -> ForcedLog | None:
 def _is_emptied_node_starting(outage: Outage) -> bool:
     """Return whether to wait for a booting kubeadm node. Its cluster could take writes between the survey and the backup."""
     # A node that has another history has started already, and its data has been compared.
-    apart = outage.hosts.having(Standing.APART)
-    return any(is_about_to_serve(facts, len(outage.voters)) for facts in outage.emptied if facts.name not in apart)
+    other_histories = outage.hosts.having(DataStatus.OTHER_HISTORY)
+    return any(
+        is_about_to_serve(facts, len(outage.voters)) for facts in outage.emptied if facts.name not in other_histories
+    )
 
 
 def _forcing_recovery(facts: HostFacts, hosts: Hosts) -> str:

@@ -12,7 +12,9 @@ from requorum.hosts.facts.state.key_pages import PAGES
 from requorum.hosts.launchers.facts.runtime import FIND
 
 NOT_ACCEPTING = shell_script("hosts/facts/state/not_accepting.sh")
-"""Defines the shell function `deaf TENTHS`; needs `CTL`. It relies on a client or an earlier query having tried to connect.
+"""Defines the shell function `is_not_accepting TENTHS`; needs `CTL`.
+
+It relies on a client or an earlier query having tried to connect.
 """
 
 LIST_COMMAND = CTL + "ctl member list -w json"

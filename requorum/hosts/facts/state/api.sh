@@ -3,7 +3,7 @@
 #
 # It stops before any query that would time out without a leader, and gives the reason on standard
 # error. That is a finding, so it still succeeds.
-# It needs `ctl`, `etcd_lives` and `deaf`, after `find_runtime`.
+# It needs `ctl`, `etcd_lives` and `is_not_accepting`, after `find_runtime`.
 
 : "${unit=}" "${with_health=}" "${PATIENCE=}"
 
@@ -55,7 +55,7 @@ is_process_worth_asking() {
         return 1
     fi
     # Skip even that query, unless etcd has only just started and may soon have a leader.
-    if etcd_lives 5 && deaf 10; then
+    if etcd_lives 5 && is_not_accepting 10; then
         echo "etcd accepts no connections because it has had no leader since it started" >&2
         return 1
     fi

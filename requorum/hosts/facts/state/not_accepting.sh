@@ -5,7 +5,7 @@
 # slow to respond. This needs ctl.sh, and a client or an earlier query that has tried to connect.
 
 # Succeed if connections to the client port stay queued for so many tenths of a second.
-deaf() {
+is_not_accepting() {
     # shellcheck disable=SC2034  # `own_access` sets all four, and they must not reach the caller.
     local url='' ca cert key
     local tenths=$1 port left

@@ -15,7 +15,7 @@ from requorum.common.text import size as readable
 from requorum.etcd.alarms import can_keep_history, has_room
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
-from requorum.hosts.diagnosis.assessment.means import FREE_SPACE, REPLACE
+from requorum.hosts.diagnosis.assessment.capabilities import FREE_SPACE, REPLACE
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from requorum.common.consent import LossKind
-from requorum.hosts.diagnosis.assessment.hosts import CRASHES, UNREADABLE, Standing
-from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE
+from requorum.hosts.diagnosis.assessment.hosts import CRASHES, UNREADABLE, DataStatus
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.inventory import Inventory
 
@@ -22,7 +22,7 @@ def find_discarding_hosts(diagnosis: HostDiagnosis, inventory: Inventory) -> set
         if repair.name in (HISTORIES, REPLACE) and repair.details:
             hosts.update(repair.hosts)
     if inventory.consent.accepts_some_loss:
-        emptied = {member.host for member in diagnosis.having(Standing.EMPTY)}
+        emptied = {member.host for member in diagnosis.having(DataStatus.EMPTY)}
         hosts.update(set(diagnosis.others) - emptied - set(diagnosis.to_start))
     only_damaged = {member.host for member in diagnosis.replaced if member.reason in (CRASHES, UNREADABLE)}
     return hosts - only_damaged

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.assessment.means import Means
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.preflight.stopped import START
 from requorum.hosts.diagnosis.unreachable import Survey
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -19,7 +19,7 @@ from tests.unit.hosts.diagnosis.messages import advice, codes, proof
 
 def decided(hosts: Survey, flags: Decisions, given: Inventory | None = None) -> HostDiagnosis:
     """Return the diagnosis of a run that has these flags and can start members."""
-    return diagnose(with_decisions(given or inventory(len(hosts)), flags), hosts, means=Means({START}))
+    return diagnose(with_decisions(given or inventory(len(hosts)), flags), hosts, capabilities=Capabilities({START}))
 
 
 def keeping(survivor: int) -> Decisions:

@@ -9,7 +9,7 @@ from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
 from requorum.hosts.diagnosis.assessment.selection import select_history
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import CLUSTER, THREE, data, healthy, inventory, members, name, node, peer, stopped
@@ -61,7 +61,7 @@ def blank(n, cluster=CLUSTER, *, among=None):
     return replace(serving(n, cluster, revision=1, among=among), live_data=on_disk)
 
 
-def entangled():
+def mixed_quorum():
     """Return an original member, and an emptied host that has bootstrapped under the same IDs. Both serve."""
     original = replace(serving(0, among=THREE), live_data=data(0, samples={100: (2, 1)}))
     return [original, blank(1, among=THREE)]
@@ -89,7 +89,7 @@ def given(flags=UNDECIDED):
 
 def select(*hosts, keys=(), flags=UNDECIDED):
     """Return the selection among these hosts. Without `keys`, the run cannot compare them."""
-    return select_history(given(flags), hosts, Means(compare=fake_comparison(*keys) if keys else None))
+    return select_history(given(flags), hosts, Capabilities(compare=fake_comparison(*keys) if keys else None))
 
 
 def asked(selection):

@@ -9,8 +9,8 @@ import pytest
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE, Capabilities
 from requorum.hosts.diagnosis.assessment.histories import History, identity
-from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE, Means
 from requorum.hosts.diagnosis.assessment.selection import compare_histories, select_history
 from requorum.hosts.facts.host import Agreement
 from requorum.run.diagnosis import RepairWork
@@ -41,8 +41,8 @@ from tests.unit.hosts.diagnosis.rivals import (
     blank,
     bootstrap,
     damaged,
-    entangled,
     given,
+    mixed_quorum,
     restored,
     select,
     serving,
@@ -166,7 +166,7 @@ def test_a_contained_history_that_nobody_can_want_is_discarded_without_a_questio
         pytest.param(
             [at_rest(0), replace(at_rest(1, OTHER), marker=recovery_marker(1))], id="a recovery has chosen the other"
         ),
-        pytest.param(entangled(), id="the kept one has a quorum only with the other"),
+        pytest.param(mixed_quorum(), id="the kept one has a quorum only with the other"),
     ],
 )
 def test_the_operator_names_the_survivor_if_a_contained_history_may_be_wanted(hosts):
@@ -301,13 +301,13 @@ def test_discarded_data_is_not_compared_again_once_some_was_moved_aside():
 
 def test_a_run_does_not_ask_again_about_data_that_it_has_compared_after_the_fence():
     other = at_rest(1, OTHER)
-    selection = select_history(given(), [at_rest(0), other], Means(discarded={other.name: identity(other)}))
+    selection = select_history(given(), [at_rest(0), other], Capabilities(discarded={other.name: identity(other)}))
     assert (selection.settled, selection.problems) == ((other,), ())
 
 
 def test_unreadable_data_is_no_longer_discarded_once_it_is_gone():
-    means = Means(discarded={name(1): identity(stopped(1, UNREADABLE))})
-    assert select_history(given(), [at_rest(0), emptied(1)], means).discarded == []
+    capabilities = Capabilities(discarded={name(1): identity(stopped(1, UNREADABLE))})
+    assert select_history(given(), [at_rest(0), emptied(1)], capabilities).discarded == []
 
 
 def test_a_discarded_cluster_is_not_kept_because_the_survivor_is_unreachable():

@@ -8,8 +8,8 @@ import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
 from requorum.hosts.diagnosis.assessment.histories import History
-from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
 from requorum.hosts.diagnosis.assessment.selection import Selection, compare_histories, select_history
 from tests.unit.builders import data, name, names, node, process, stopped, unit
 from tests.unit.hosts.diagnosis.choices import keeping
@@ -19,9 +19,9 @@ from tests.unit.hosts.diagnosis.rivals import (
     at_rest,
     blank,
     damaged,
-    entangled,
     fake_comparison,
     given,
+    mixed_quorum,
     restored,
     select,
     serving,
@@ -128,7 +128,7 @@ def test_a_doubt_does_not_hide_the_keys_that_are_known_to_be_lost():
     def compare(kept, other):
         return replace(fake_comparison(*CONFLICTING)(kept, other), doubt="Older revisions are compacted.")
 
-    selection = select_history(given(), [at_rest(0), at_rest(1, OTHER)], Means(compare=compare))
+    selection = select_history(given(), [at_rest(0), at_rest(1, OTHER)], Capabilities(compare=compare))
     assert f"2 keys that only {name(1)} has: c, d." in described(selection)
 
 
@@ -136,7 +136,7 @@ def test_different_doubts_are_all_stated():
     def compare(kept, other):
         return Shortfall(doubt=f"{kept.name} has compacted older revisions.")
 
-    selection = select_history(given(), [at_rest(0), at_rest(1, OTHER)], Means(compare=compare))
+    selection = select_history(given(), [at_rest(0), at_rest(1, OTHER)], Capabilities(compare=compare))
     for host in names(0, 1):
         assert f"{host} has compacted older revisions." in described(selection)
 
@@ -218,5 +218,5 @@ def test_data_that_is_no_longer_compared_is_not_called_contained_or_empty():
 
 
 def test_the_loss_names_a_survivor_that_serves_with_the_discarded_cluster():
-    selection = select(*entangled(), flags=keeping(0))
+    selection = select(*mixed_quorum(), flags=keeping(0))
     assert f"{name(0)} is serving with that cluster" in selection.describe_loss(given(keeping(0)))

@@ -127,19 +127,19 @@ def test_listener_that_accepts_no_connection_is_detected(family: socket.AddressF
     host = "127.0.0.1" if family == socket.AF_INET else "::1"
     with socket.create_server((host, 0), family=family) as server:
         variables = variables_of(f"ETCD_ADVERTISE_CLIENT_URLS=https://x:{server.getsockname()[1]}/\n")
-        script = f"{CTL}{NOT_ACCEPTING}deaf 2"
+        script = f"{CTL}{NOT_ACCEPTING}is_not_accepting 2"
 
-        def deaf() -> bool:
+        def is_not_accepting() -> bool:
             return LocalShell(variables=variables).run(script, seconds=20).exit == 0
 
-        assert not deaf(), "no client has connected"
+        assert not is_not_accepting(), "no client has connected"
         with socket.create_connection(server.getsockname()[:2]):
-            assert deaf()
+            assert is_not_accepting()
             with server.accept()[0]:
-                assert not deaf()
+                assert not is_not_accepting()
                 with socket.create_connection(server.getsockname()[:2]):
-                    assert not deaf(), "it has accepted one before, so it is only slow"
-    assert not deaf(), "nothing is listening"
+                    assert not is_not_accepting(), "it has accepted one before, so it is only slow"
+    assert not is_not_accepting(), "nothing is listening"
 
 
 def test_minimum_process_age_is_checked(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import VerdictGiven
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.assessment.means import Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Shortfall
 from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.hosts.diagnosis.keep_stopped import is_fenceable, stale_member_problems
 from requorum.hosts.diagnosis.remembered import recall_decisions

@@ -41,7 +41,7 @@ def test_looking_ahead_leaves_the_run_as_it_is(run):
 def test_a_new_restore_has_one_verdict_and_drops_the_markers_only_once_it_is_adopted(run, monkeypatch):
     snapshot = Snapshot("/b/snapshot.db", 2_500_000, "ab" * 32, revision=7, key_count=1200)
     monkeypatch.setattr(SnapshotSource, "result", lambda source: (snapshot, ()))
-    monkeypatch.setattr(decision, "means_of", lambda run: pytest.fail("the ordinary verdict was computed"))
+    monkeypatch.setattr(decision, "capabilities_of", lambda run: pytest.fail("the ordinary verdict was computed"))
     run.request = Request(restore=snapshot.label)
     run.resources.put(object.__new__(SnapshotSource))
     run.survey = survey(replace(emptied(0), marker=recovery_marker()), emptied(1), emptied(2))

@@ -15,8 +15,8 @@ from requorum.audit.journal.records import BackupVerified, KeysDiscarded, Noted
 from requorum.audit.report.render import write_all
 from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Replayed, Snapshot
-from requorum.hosts.diagnosis.assessment.hosts import CRASHES, Assessment, Standing
-from requorum.hosts.diagnosis.assessment.means import HISTORIES, REPLACE
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE
+from requorum.hosts.diagnosis.assessment.hosts import CRASHES, Assessment, DataStatus
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.operations.etcd import move_member_aside
@@ -186,7 +186,7 @@ def test_a_comparison_counts_the_keys_of_both_sides(tmp_path: Path) -> None:
 def test_a_repair_lists_its_hosts_unless_their_data_is_only_damaged(repair: str) -> None:
     diagnosis = HostDiagnosis(Verdict.UNFINISHED, (), repairs=(RepairWork(repair, ("a", "b"), (("id", "why"),)),))
     assert find_discarding_hosts(diagnosis, inventory()) == {"a", "b"}
-    crashed = replace(diagnosis, assessments=(Assessment("b", Standing.FAULTY, reason=CRASHES),))
+    crashed = replace(diagnosis, assessments=(Assessment("b", DataStatus.FAULTY, reason=CRASHES),))
     assert find_discarding_hosts(crashed, inventory()) == {"a"}
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.hosts.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.alike import merge_alike
@@ -16,7 +16,7 @@ from tests.unit.builders import healthy, inventory, name, survey
 def test_members_that_are_replaced_for_one_reason_share_a_paragraph(tmp_path):
     run = Run("recovery", inventory(), tmp_path, "r1", "ada@desk", 1, (), recovery="r1")
     run.survey = survey(healthy(0), healthy(1), healthy(2))
-    proof = tuple(str(Assessment(name(n), Standing.APART, reason="It has other data.")) for n in (1, 2))
+    proof = tuple(str(Assessment(name(n), DataStatus.OTHER_HISTORY, reason="It has other data.")) for n in (1, 2))
     run.diagnosis = replace(diagnose(run.inventory, run.survey), proof=proof)
     shown = flatten("\n".join(text for text, _ in show_state(run)))
     assert "etcd-1, etcd-2: The member has to be replaced." in shown

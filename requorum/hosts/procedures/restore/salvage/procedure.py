@@ -60,14 +60,14 @@ class SalvageProcedure(RestoreProcedure):
 
     def _begin(self, ordinary: Callable[[], HostDiagnosis], asked: Replayed, given: Snapshot | None) -> HostDiagnosis:
         run = self.run
-        apart = () if asked.to_revision else salvage.find_left_out(ordinary(), list(run.reached.values()))
+        left_out = () if asked.to_revision else salvage.find_left_out(ordinary(), list(run.reached.values()))
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
         if problems and not asked.to_revision and not salvage.is_chosen(ordinary(), run.inventory):
             named = {problem.host for problem in problems if problem.host}
             others = (problem for problem in ordinary().problems if problem.host not in named)
             return salvage.with_offer(refusal(*problems, *others), salvage.ONCE_RESOLVED)
         try:
-            chosen = None if problems else self._replayer.choose(asked, given, apart, run.inventory)
+            chosen = None if problems else self._replayer.choose(asked, given, left_out, run.inventory)
             diagnosis = self._compare(chosen) if chosen else refusal(*problems)
         except SnapshotError as error:
             if not asked.to_revision:  # The damage is the cause, and a snapshot is the next step.
@@ -82,8 +82,8 @@ class SalvageProcedure(RestoreProcedure):
                 dict.fromkeys(excess.opposite_loss for excess in ordinary().excess if excess.opposite_loss)
             )
             # The loss already names the members that serve.
-            serving = {name for name in apart if run.reached[name].api.is_healthy} - set(ordinary().other_cluster)
-            loss = replace(loss, left_out=tuple(name for name in apart if name not in serving), given_up=overtaken)
+            serving = {name for name in left_out if run.reached[name].api.is_healthy} - set(ordinary().other_cluster)
+            loss = replace(loss, left_out=tuple(name for name in left_out if name not in serving), given_up=overtaken)
         return replace(diagnosis, possible_loss=loss)
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> HostDiagnosis | None:

@@ -10,6 +10,7 @@ from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Fork, Writes
+from requorum.hosts.diagnosis.assessment.capabilities import Shortfall
 from requorum.hosts.diagnosis.assessment.excess import (
     ask_about_excess,
     describe_excess,
@@ -20,7 +21,6 @@ from requorum.hosts.diagnosis.assessment.excess import (
     has_more_writes,
     has_unusable_data,
 )
-from requorum.hosts.diagnosis.assessment.means import Shortfall
 from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import data, emptied, healthy, inventory, machine, name, names, stopped

@@ -16,14 +16,14 @@ from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES
 from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
-from requorum.hosts.diagnosis.assessment.means import HISTORIES
 from requorum.hosts.diagnosis.unreachable import Survey
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.histories import HistoryRepair
-from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.procedures.registry import capabilities_of
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.histories import HistoryComparison
 from requorum.hosts.survey.surveyor import Surveyor
@@ -76,7 +76,7 @@ def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
         monkeypatch.setattr(HistoryComparison, "_other_data", lambda *_: "")
         given, hosts = inventory(2, survivor=survivor, accept_loss=accept, lost=lost), survey(forced(0), other)
         repair = HistoryRepair(Run("recovery", given, tmp_path, "r1", "ada@desk", 1, (), hosts))
-        return repair.diagnose(diagnose(given, hosts, means=means_of(repair.run)))
+        return repair.diagnose(diagnose(given, hosts, capabilities=capabilities_of(repair.run)))
 
     return run
 
@@ -221,6 +221,6 @@ def test_a_survivor_that_was_stopped_for_its_protection_is_not_asked_for_its_key
     monkeypatch.setattr(Surveyor, "data", lambda _, facts: data(0, last=(9, 999)))
     given, hosts = inventory(2, survivor=0), survey(forced(0), forced(1))
     run = Run("recovery", given, tmp_path, "r1", "ada@desk", 1, (), hosts)
-    run.diagnosis = replace(diagnose(given, hosts, means=means_of(run)), is_survivor_exposed=is_exposed)
+    run.diagnosis = replace(diagnose(given, hosts, capabilities=capabilities_of(run)), is_survivor_exposed=is_exposed)
     assert HistoryRepair(run).check_no_new_writes() == []
     assert asked == {name(0): not is_exposed, name(1): False}

@@ -10,7 +10,7 @@ from requorum.etcd.storage.data_dir import Crash, unreadable
 from requorum.hosts.diagnosis.assessment.histories import History
 from requorum.hosts.diagnosis.assessment.hosts import (
     OTHER_HISTORY,
-    Standing,
+    DataStatus,
     assess_hosts,
     find_sound,
     note_interference,
@@ -38,7 +38,7 @@ def assess(others, on_disk):
 
 
 def is_replaced(others, on_disk):
-    return assess(others, on_disk).standing is Standing.FAULTY
+    return assess(others, on_disk).status is DataStatus.FAULTY
 
 
 @pytest.mark.parametrize("others", [QUORUM, MAJORITY, MINORITY], ids=["quorum", "stopped majority", "minority"])
@@ -103,7 +103,7 @@ def test_replacement_is_explained_with_the_error(on_disk):
 
 def test_discarded_history_is_called_bootstrapped_only_if_it_is():
     found = decided(survey(*QUORUM, stopped(2, data(2, cluster=7))), keeping(0))
-    assert [assessment.reason for assessment in found.having(Standing.APART)] == [OTHER_HISTORY]
+    assert [assessment.reason for assessment in found.having(DataStatus.OTHER_HISTORY)] == [OTHER_HISTORY]
 
 
 @pytest.mark.parametrize(("copy", "expected"), [(leaderless(2, data(1)), True), (stopped(2, data(1)), False)])

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, unreadable
-from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
 from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.activity import State
@@ -36,7 +36,7 @@ from tests.unit.hosts.diagnosis.hazards.nearby_copies import BAK, near, wal_data
 from tests.unit.hosts.diagnosis.messages import codes
 from tests.unit.hosts.diagnosis.verdict.leaderless_members import running
 
-NOTHING_LOST = Means(compare=lambda *_: Shortfall())
+NOTHING_LOST = Capabilities(compare=lambda *_: Shortfall())
 
 
 def alone(n):
@@ -45,14 +45,14 @@ def alone(n):
 
 def test_one_equal_key_does_not_make_a_running_cluster_related():
     hosts = survey(*map(healthy, range(3)), replace(alone(3), conf=conf(3, [3])))
-    means = Means(compare=lambda *_: Shortfall(9, has_common_key=True))
-    [problem] = diagnose(inventory(4, survivor=0, accept_loss=True), hosts, means=means).problems
+    capabilities = Capabilities(compare=lambda *_: Shortfall(9, has_common_key=True))
+    [problem] = diagnose(inventory(4, survivor=0, accept_loss=True), hosts, capabilities=capabilities).problems
     assert problem.decisions.replace == names(3)
 
 
 def test_a_history_whose_uninspected_members_run_needs_a_choice():
     old = replace(stopped(1), listening_peer_urls=(peer(2),))
-    assert codes(diagnose(inventory(), survey(alone(0), old, unreachable(2)), means=NOTHING_LOST)) == [
+    assert codes(diagnose(inventory(), survey(alone(0), old, unreachable(2)), capabilities=NOTHING_LOST)) == [
         ("split-history", "")
     ]
 
@@ -65,7 +65,7 @@ def test_a_majority_that_has_the_named_data_is_started():
 
 def test_a_key_in_the_inventory_does_not_prefer_a_copy_to_the_quorum():
     hosts = survey(stopped(0, data(1)), healthy(1, leader=1), healthy(2, leader=1))
-    assert diagnose(inventory(survivor=0), hosts, means=NOTHING_LOST).other_cluster == names(0)
+    assert diagnose(inventory(survivor=0), hosts, capabilities=NOTHING_LOST).other_cluster == names(0)
 
 
 def test_a_key_in_the_inventory_does_not_force_a_running_majority():

@@ -10,13 +10,13 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE, Shortfall
 from requorum.hosts.diagnosis.assessment.hosts import CRASHES
-from requorum.hosts.diagnosis.assessment.means import REPLACE, Shortfall
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import Agreement, HostFacts
-from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.procedures.registry import capabilities_of
 from requorum.hosts.procedures.replace import ReplaceMembers
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
@@ -177,9 +177,9 @@ def repaired(decided: Inventory, *hosts: HostFacts) -> HostDiagnosis:
     run = Run("plan", decided, Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
     run.survey, repair = survey(*(replace(facts, may_start=True) for facts in hosts)), ReplaceMembers(run)
     run.adopt_recovery()
-    means = replace(means_of(run), renewed={f.name: f.certificates.renewed for f in hosts})
-    means = replace(means, compare=lambda kept, other: Shortfall(doubt="These hosts have no keys."))
-    found = repair.diagnose(diagnose(decided, run.survey, means=means))
+    capabilities = replace(capabilities_of(run), renewed={f.name: f.certificates.renewed for f in hosts})
+    capabilities = replace(capabilities, compare=lambda kept, other: Shortfall(doubt="These hosts have no keys."))
+    found = repair.diagnose(diagnose(decided, run.survey, capabilities=capabilities))
     return found.refused(repair.obstacles(found))
 
 

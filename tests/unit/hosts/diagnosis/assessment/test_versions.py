@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.assessment.means import REPLACE
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.versions import HAS_MORE, NOT_COMPARED, find_disagreement
 from requorum.run.diagnosis import RepairWork
 from tests.unit.builders import healthy, inventory, members, name, names, node, recovery_marker, stopped

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import Decisions
-from requorum.hosts.diagnosis.assessment.means import REPLACE, Means
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE, Capabilities
 from requorum.hosts.diagnosis.hazards.retired_hosts import find_retired_hosts_ahead, list_leftovers
 from requorum.hosts.diagnosis.preflight.stopped import START
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence
@@ -66,8 +66,8 @@ def test_a_copy_counts_on_a_host_that_has_bootstrapped_an_empty_cluster(flags: D
     first, last = (healthy(0), healthy(2)) if has_quorum else (leaderless(0, wal_data(0)), emptied(2))
 
     def diagnose_with(decisions: Decisions):
-        means = Means(repairs=frozenset({START, REPLACE}))
-        return diagnose(with_decisions(inventory(), decisions), survey(first, host, last), means=means)
+        capabilities = Capabilities(repairs=frozenset({START, REPLACE}))
+        return diagnose(with_decisions(inventory(), decisions), survey(first, host, last), capabilities=capabilities)
 
     assert "damaged-member-ahead" in {problem.code for problem in diagnose_with(flags).problems}
     assert diagnose_with(flags | Decisions(accept_loss=True)).acts

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.hosts.diagnosis.assessment.means import Means
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.preflight.hosts import check_backup_space
 from requorum.hosts.diagnosis.preflight.stopped import check_startable
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -82,5 +82,5 @@ def test_etcd_can_run_out_of_space_before_the_disk_is_full(free: int, codes: lis
 
 def test_the_full_disk_of_a_running_member_is_named_with_the_others() -> None:
     running = replace(leaderless(0), machine=replace(leaderless(0).machine, data_free=0))
-    diagnosis = diagnose(inventory(), survey(running, host(Room(0)), stopped(2)), means=Means({"start"}))
+    diagnosis = diagnose(inventory(), survey(running, host(Room(0)), stopped(2)), capabilities=Capabilities({"start"}))
     assert {problem.host for problem in diagnosis.problems} == set(names(0, 1))

@@ -10,7 +10,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
-from requorum.hosts.procedures.registry import means_of
+from requorum.hosts.procedures.registry import capabilities_of
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.recovery.run import Run
 from requorum.run.diagnosis import RepairWork
@@ -22,7 +22,7 @@ def run_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> 
     run = Run("plan", inventory(len(hosts), lost=lost), Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
     run.survey, repair = survey(*hosts), StartRepair(run)
     run.adopt_recovery()
-    run.diagnosis = repair.diagnose(diagnose(run.inventory, run.survey, means=means_of(run)))
+    run.diagnosis = repair.diagnose(diagnose(run.inventory, run.survey, capabilities=capabilities_of(run)))
     return run
 
 

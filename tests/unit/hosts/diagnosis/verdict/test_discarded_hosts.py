@@ -8,8 +8,8 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
 from requorum.hosts.diagnosis.assessment.hosts import BOOTSTRAPPED, OTHER_HISTORY
-from requorum.hosts.diagnosis.assessment.means import Means, Shortfall
 from requorum.hosts.diagnosis.hazards.misplaced_data import COPY_PREFIX
 from requorum.hosts.diagnosis.preflight.stopped import START
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -45,8 +45,8 @@ any_other_history = pytest.mark.parametrize("other", OTHER.values(), ids=OTHER)
 
 def decided(hosts, flags, given=None):
     """Return the diagnosis of a run with these flags. Its comparison is a fake that always finds missing writes."""
-    means = Means({START}, compare=lambda kept, other: Shortfall(9))
-    return diagnose(with_decisions(given or inventory(len(hosts)), flags), hosts, means=means)
+    capabilities = Capabilities({START}, compare=lambda kept, other: Shortfall(9))
+    return diagnose(with_decisions(given or inventory(len(hosts)), flags), hosts, capabilities=capabilities)
 
 
 def assert_is_replaced(diagnosis):

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.assessment.means import REPLACE, Means
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE, Capabilities
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.stopped import START
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -92,7 +92,7 @@ def test_a_majority_is_not_started_without_the_survivor_that_the_inventory_names
 def test_naming_a_survivor_does_not_allow_the_removal_of_a_member_that_the_quorum_needs(survivor):
     """Members 0 and 2 would be left, and member 2 is down."""
     given = with_decisions(inventory(), Decisions(survivor=survivor, replace=names(1)))
-    diagnosis = diagnose(given, survey(healthy(0), healthy(1), stopped(2)), means=Means({START, REPLACE}))
+    diagnosis = diagnose(given, survey(healthy(0), healthy(1), stopped(2)), capabilities=Capabilities({START, REPLACE}))
     assert (diagnosis.acts, codes(diagnosis)) == (False, [("quorum-depends-on-replaced-member", "")])
     assert not diagnosis.problems[0].decisions
 
@@ -100,7 +100,7 @@ def test_naming_a_survivor_does_not_allow_the_removal_of_a_member_that_the_quoru
 @pytest.mark.parametrize(("survivor", "acts"), [("", False), (name(0), True)])
 def test_a_cluster_shrinks_to_one_member_only_if_that_is_named(survivor, acts):
     given = with_decisions(inventory(), Decisions(survivor=survivor, replace=names(1, 2)))
-    assert diagnose(given, survey(*map(healthy, THREE)), means=Means({REPLACE})).acts == acts
+    assert diagnose(given, survey(*map(healthy, THREE)), capabilities=Capabilities({REPLACE})).acts == acts
 
 
 @pytest.mark.parametrize(("third", "is_safe"), [(leaderless(2), True), (emptied(2), False)])

@@ -12,7 +12,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.state.ending import Ending
-from requorum.hosts.procedures.registry import means_of, uncorrected
+from requorum.hosts.procedures.registry import capabilities_of, uncorrected
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
@@ -61,7 +61,7 @@ def test_only_member_is_started() -> None:
 
 def test_intact_majority_is_started_although_the_inventory_names_one_of_it_as_survivor() -> None:
     hosts = (stopped(0), stopped(1), emptied(2))
-    diagnosis = diagnose(inventory(survivor=0), survey(*hosts), means=means_of(run_for(*hosts)))
+    diagnosis = diagnose(inventory(survivor=0), survey(*hosts), capabilities=capabilities_of(run_for(*hosts)))
     assert (diagnosis.verdict, diagnosis.to_start) == (Verdict.RESTARTABLE, names(0, 1))
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus
 from requorum.hosts.diagnosis.lineage import host_of
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -50,7 +50,7 @@ def test_healthy_when_all_members_respond_and_nothing_is_pending() -> None:
         survivor=name(0),
         possible_loss=NO_LOSS,
         members=names(0, 1, 2),
-        assessments=tuple(Assessment(name(n), Standing.OWN, f"{node(n):x}") for n in range(3)),
+        assessments=tuple(Assessment(name(n), DataStatus.OWN, f"{node(n):x}") for n in range(3)),
     )
     assert found.may_continue
     assert not found.acts

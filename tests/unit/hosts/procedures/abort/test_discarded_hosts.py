@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES
 from requorum.hosts.diagnosis.assessment.histories import identity
-from requorum.hosts.diagnosis.assessment.means import HISTORIES
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.facts.bump import aside_id, staging_id
 from requorum.hosts.facts.restore import STAGING_PREFIX, Stage

@@ -1,4 +1,4 @@
-"""What a run can do besides the steps of a recovery. The diagnosis plans only with these means."""
+"""What a run can do besides the steps of a recovery. The diagnosis plans only with these capabilities."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ Compare = Callable[[HostFacts, HostFacts], Shortfall]
 
 
 @dataclass(frozen=True)
-class Means:
-    """The means of a run. A site's copy of an earlier runbook lacks some repairs, and an abort begins none."""
+class Capabilities:
+    """The capabilities of a run. A site's copy of an earlier runbook lacks some repairs, and an abort begins none."""
 
     repairs: Collection[str] = ()
     """The names of the repairs that it may begin."""
@@ -48,7 +48,7 @@ class Means:
     """The identity of the data that it has already compared and may discard, by host."""
 
 
-NO_MEANS = Means()
+NO_CAPABILITIES = Capabilities()
 
 
 def recorded_details(reached: Collection[HostFacts], repair: str) -> dict[str, str]:
