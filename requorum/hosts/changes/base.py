@@ -106,8 +106,12 @@ class ScriptChange(Change[Shell]):
         last = result.stdout.strip().rpartition("\n")[2]
         if result.exit != 0 or last not in (_ALREADY_APPLIED, _DONE):
             output = readable_log(recorded_errors(result.stderr or result.stdout))
-            raise ChangeFailedError(f"exit {result.exit}: {output.strip()[-2000:]}")
+            raise self._make_error(result.exit, output.strip()[-2000:])
         return last == _DONE
+
+    def _make_error(self, exit_code: int, output: str) -> ChangeFailedError:
+        """Return the error for a failed script. Override this if a caller has to tell its failures apart."""
+        return ChangeFailedError(f"exit {exit_code}: {output}")
 
 
 class ClientChange(ScriptChange):

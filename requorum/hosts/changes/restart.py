@@ -12,9 +12,10 @@ from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.process import IS_RUNNING, ONLY_OPEN
 from requorum.hosts.facts.state.login import HAS_QUORUM
+from requorum.run.change import ChangeFailedError
 
-EXITED = "requorum: etcd has exited"
-"""The line that ends the reason for which `AwaitMember` has failed, unless it only timed out."""
+_EXITED = "requorum: etcd has exited"
+"""The last line that the script of `AwaitMember` prints if etcd has exited. It is absent after a timeout."""
 _STABLE_SECONDS = 2
 _GONE_SECONDS = 8
 """How long etcd may be without a process. systemd restarts a member that has waited too long for a quorum."""
@@ -81,9 +82,17 @@ kill -KILL {self.pid}
 timeout 10 {self.thaw or "true"} &> /dev/null || true"""
 
 
+class MemberExitedError(ChangeFailedError):
+    """etcd has exited while `AwaitMember` was waiting for it. `reason` is from its service log."""
+
+    def __init__(self, message: str, reason: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
 @dataclass(frozen=True)
 class AwaitMember(ScriptChange):
-    """Wait for an etcd that has been started. If it exits, fail early with the reason from its service log."""
+    """Wait for an etcd that has been started. If it exits, fail early with MemberExitedError."""
 
     serves: bool
     """Wait for a linearizable read. Otherwise wait only until one process has stayed for a moment."""
@@ -104,8 +113,13 @@ class AwaitMember(ScriptChange):
             WATCH_LOG
             + assign(log_since=self.since)
             + shell_script("hosts/changes/await_member.sh")
-            + call("await_started_member", int(self.patience), _STABLE_SECONDS, _GONE_SECONDS, EXITED)
+            + call("await_started_member", int(self.patience), _STABLE_SECONDS, _GONE_SECONDS, _EXITED)
         )
+
+    def _make_error(self, exit_code: int, output: str) -> ChangeFailedError:
+        error = super()._make_error(exit_code, output)
+        reason, has_exited, _ = output.partition(f"\n{_EXITED}")
+        return MemberExitedError(str(error), reason) if has_exited else error
 
     @property
     def seconds(self) -> float:

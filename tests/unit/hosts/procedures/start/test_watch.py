@@ -62,7 +62,7 @@ def test_a_start_succeeds_only_if_the_member_stays_up(lifetime, ended, monkeypat
         member=lambda _: SimpleNamespace(surveyed=POD),
         run=SimpleNamespace(model=None, surveyor=Node(lifetime, monkeypatch)),
     )
-    monkeypatch.setattr(Starter, "_explain", lambda _, __, reasons: list(reasons))
+    monkeypatch.setattr(Starter, "_explain_exits", lambda _, __, reasons: list(reasons))
     assert Starter(cluster).await_quorum(None) == ended
 
 
