@@ -56,9 +56,9 @@ MODULES: dict[str, dict[str, str]] = {
         "MEND": "requorum._compat._INSPECT_FLANNEL",
     },
     "forced_data": {
-        "LOOK": "requorum.hosts.survey.comparisons.survivor.inspect_copy_advice",
-        "not_made": "requorum.hosts.survey.comparisons.survivor.not_compared_note",
-        "unlike_backup": "requorum.hosts.survey.comparisons.survivor.compare_with_backup",
+        "LOOK": "requorum.hosts.recovery.survivor_comparison.inspect_copy_advice",
+        "not_made": "requorum.hosts.recovery.survivor_comparison.not_compared_note",
+        "unlike_backup": "requorum.hosts.recovery.survivor_comparison.compare_with_backup",
     },
     "former": {
         "FormerClients": "requorum.hosts.recovery.fixtures.baseline.ClientBaselines",
@@ -345,7 +345,7 @@ AS_CONSTANT = frozenset(
         "requorum.hosts.recovery.fixtures.cluster.commit_wal_advice",
         "requorum.hosts.recovery.joins.stale_members.do_not_force_advice",
         "requorum.hosts.recovery.joins.stale_members.stop_manually_advice",
-        "requorum.hosts.survey.comparisons.survivor.inspect_copy_advice",
+        "requorum.hosts.recovery.survivor_comparison.inspect_copy_advice",
     }
 )
 """These were constants."""

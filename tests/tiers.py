@@ -49,7 +49,7 @@ STARTS_PROGRAMS = (
     "tests/unit/hosts/procedures/restore/test_facts.py",
     "tests/unit/hosts/recovery/backups/test_fetch.py",
     "tests/unit/hosts/survey/test_member_data.py",
-    "tests/unit/hosts/survey/test_requirement_trials.py",
+    "tests/unit/hosts/recovery/test_requirement_trials.py",
     "tests/unit/hosts/survey/test_settling.py",
     "tests/unit/hosts/survey/test_survey_batches.py",
     "tests/unit/hosts/survey/test_wal_cache.py",

@@ -107,6 +107,7 @@ from requorum.hosts.recovery.backups.fetch import (
     temporary_space_notes,
 )
 from requorum.hosts.recovery.backups.member_copies import check_copy_complete, verified_revision
+from requorum.hosts.recovery.coverage import describe_left_out
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
@@ -133,10 +134,9 @@ from requorum.hosts.recovery.joins.stale_members import (
     stop_manually_advice,
 )
 from requorum.hosts.recovery.roles import Role, Roles, role
+from requorum.hosts.recovery.survivor_comparison import compare_with_backup, not_compared_note
+from requorum.hosts.recovery.trials import requirement_notes, try_requirements
 from requorum.hosts.recovery.upgrade import upgrade_notes, verify_upgrade
-from requorum.hosts.survey.comparisons.survivor import compare_with_backup, not_compared_note
-from requorum.hosts.survey.coverage import describe_left_out
-from requorum.hosts.survey.trials import requirement_notes, try_requirements
 from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.performance import verify_size, verify_speed

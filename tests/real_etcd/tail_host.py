@@ -18,7 +18,7 @@ from requorum.hosts.diagnosis.assessment.survivor import candidates
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.operations.etcd import commit_wal
-from requorum.hosts.survey.member_data import compute_expected_state, predict_keys, read_data
+from requorum.hosts.storage.member_data import compute_expected_state, predict_keys, read_data
 from requorum.remote import RemoteError
 from requorum.remote.watch import with_watch
 from requorum.run.change import ChangeFailedError

@@ -16,8 +16,8 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import parse_forced_copy
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.bump import changes as bump
+from requorum.hosts.recovery import survivor_comparison as survivor
 from requorum.hosts.survey.authentication import LoginCheck
-from requorum.hosts.survey.comparisons import survivor
 from requorum.hosts.survey.comparisons.hashes import DatabaseFile, has_hashes_of_copy
 from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
 from requorum.inventory import EtcdAuth

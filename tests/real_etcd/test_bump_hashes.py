@@ -14,7 +14,8 @@ from requorum.etcd.api.client import PROBE
 from requorum.hosts.facts.bump import parse_forced_copy
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.procedures.bump import changes as bump
-from requorum.hosts.survey.comparisons import hashes, survivor
+from requorum.hosts.recovery import survivor_comparison as survivor
+from requorum.hosts.survey.comparisons import hashes
 from requorum.offline.backups.key_store import SnapshotStore
 from tests.real_etcd.bumped_copies import FakeHost, copy_revision, stop_and_stage
 from tests.real_etcd.member_facts import facts_of

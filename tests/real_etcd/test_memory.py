@@ -25,7 +25,7 @@ CHILD = """
 import resource, sys, threading, time
 from dataclasses import replace
 from pathlib import Path
-from requorum.hosts.survey.member_data import read_data
+from requorum.hosts.storage.member_data import read_data
 from requorum.etcd.storage.backend import read_image
 from tests.real_etcd.tail_cluster import Etcd
 from tests.real_etcd.tail_host import LocalHost

@@ -10,8 +10,8 @@ from contextlib import ExitStack
 import pytest
 
 from requorum.hosts.facts.machine import running
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import RunningEtcd
+from requorum.hosts.launchers.facts.process import Process
 from tests.ports import free_ports
 from tests.unit import builders
 

@@ -15,7 +15,7 @@ from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.wal import VerifyOnCopy
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.operations.etcd import commit_wal
-from requorum.hosts.survey import member_data as fetch
+from requorum.hosts.storage import member_data as fetch
 from requorum.run.change import ChangeFailedError
 from tests.real_etcd.tail_cluster import Cluster, Etcd, b64, until
 from tests.real_etcd.tail_host import LocalHost, facts_of, read

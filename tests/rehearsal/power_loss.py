@@ -15,7 +15,7 @@ from lab.spec import Host
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request
-from requorum.hosts.survey.member_data import predict_keys
+from requorum.hosts.storage.member_data import predict_keys
 from tests.real_etcd.tail_cluster import Etcd
 from tests.real_etcd.tail_host import LocalHost, facts_of, read
 from tests.real_etcd.tail_images import KINDS, Newest

@@ -19,9 +19,9 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.system import Machine
 from requorum.hosts.facts.marker import Marker
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.launchers.facts.service import FENCE, FORCE, Unit
 from requorum.hosts.launchers.runtimes.registry import runtime_for
 from requorum.hosts.launchers.runtimes.systemd import Systemd

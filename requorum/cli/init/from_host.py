@@ -26,9 +26,9 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
 from requorum.hosts.facts.network.addresses import parse_resolved, resolve_command
 from requorum.hosts.launchers.discovery.discover import Hints
-from requorum.hosts.launchers.discovery.questions import Questions
 from requorum.hosts.launchers.facts.offline import advise_talos
 from requorum.hosts.survey.histories import read_busy_member
+from requorum.hosts.survey.questions import Questions
 from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.inventory import Backup
 from requorum.inventory.address import address_fault, canonical_address, name_fault

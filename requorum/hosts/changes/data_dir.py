@@ -11,8 +11,8 @@ from requorum.common.parsing.backup_names import BACKUP_PREFIX
 from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import BACKUP_GLOB, HAS_LABELS, LABELLED, ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.shell import NEEDED
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.remote.sync import SET_SYNC_PROGRAM
 
 MOVE_FUNCTIONS = (

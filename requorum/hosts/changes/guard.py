@@ -14,16 +14,16 @@ from dataclasses import dataclass
 from requorum.common.shell import shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.facts import marker
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.without_member import GUARD
 from requorum.hosts.launchers.facts.observed import START_OUTPUT
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.remote import lock
 from requorum.remote.script import UNLISTED
 
 LAUNCH = (
     f"{UNLISTED}{IS_RUNNING}{lock.IS_RUNNING}"
-    + shell_script("hosts/launchers/runtimes/data_only/launcher.sh")
-    + shell_script("hosts/launchers/runtimes/data_only/barrier.sh")
+    + shell_script("hosts/changes/launcher.sh")
+    + shell_script("hosts/changes/barrier.sh")
 )
 """Shell: the functions that run a launcher's commands. Each start in them is behind the barrier."""
 

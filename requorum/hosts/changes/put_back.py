@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
-from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.remote import lock
 
 

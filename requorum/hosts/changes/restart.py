@@ -10,8 +10,8 @@ from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.service import api_from_data, started
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING, ONLY_OPEN
 from requorum.hosts.facts.state.login import HAS_QUORUM
+from requorum.hosts.launchers.facts.process import IS_RUNNING, ONLY_OPEN
 from requorum.run.change import ChangeFailedError
 
 _EXITED = "requorum: etcd has exited"

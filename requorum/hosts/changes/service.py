@@ -15,7 +15,7 @@ from requorum.hosts.changes.config import force_only_once
 from requorum.hosts.changes.image_pulls import WITHOUT_PULLS
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING, Process
+from requorum.hosts.launchers.facts.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import SERVICE, RuntimeFacts
 
 _KILL_SECONDS = 40

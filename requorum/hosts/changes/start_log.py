@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.common.shell import assign, shell_script
-from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs.errors import FATAL
 

@@ -13,9 +13,9 @@ from requorum.etcd.storage.replayed import PendingWrites
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, define, quote
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.machine.system import COMMITTED, RAN
 from requorum.hosts.facts.state.wal_files import SHA256
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.remote import Remote
 from requorum.remote.watch import with_watch

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.guard import LAUNCH
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.without_member import GUARD
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from requorum.hosts.clients.flannel.platform import FlannelPlatform
 from requorum.hosts.clients.kubernetes.platform import KubernetesPlatform
 from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
-from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 

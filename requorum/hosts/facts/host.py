@@ -18,11 +18,9 @@ from requorum.etcd.tls.certificates import Certificates
 from requorum.etcd.versions import capabilities
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.clients import ClientState
-from requorum.hosts.facts.machine import process
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.facts.machine.nearby_data import NearbyData
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import RunningEtcd
 from requorum.hosts.facts.machine.system import Machine
 from requorum.hosts.facts.marker import Baseline, Marker
@@ -35,8 +33,9 @@ from requorum.hosts.facts.state import api as members
 from requorum.hosts.facts.state import v2_api
 from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.facts.state.v2_api import NOT_QUERIED, V2
-from requorum.hosts.launchers.facts import preamble, service
+from requorum.hosts.launchers.facts import preamble, process, service
 from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.offline.logs.contact import Event
 from requorum.remote import lock as hostlock

@@ -21,9 +21,10 @@ from requorum.etcd.config.editable import checksums
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import Replayed
+from requorum.hosts.launchers.facts.runtime import RECOVERY_MARKER
 from requorum.run.diagnosis import RepairWork
 
-PATH = "/var/lib/requorum/recovery.json"
+PATH = RECOVERY_MARKER
 FORCED_PATH = "/var/lib/requorum/forced.json"
 RESTORED_PATH = "/var/lib/requorum/restored.json"
 COMMAND = f"if [ -e {PATH} ]; then cat {PATH} || exit; echo; fi"

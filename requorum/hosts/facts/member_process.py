@@ -5,7 +5,7 @@ from __future__ import annotations
 from posixpath import basename
 
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.launchers.facts.process import Process
 
 
 def is_other_etcd(facts: HostFacts, process: Process) -> bool:

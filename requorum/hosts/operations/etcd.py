@@ -24,8 +24,8 @@ from requorum.hosts.changes.wal import Append, CommitWal, RestoreWal, VerifyOnCo
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm, seconds_to_load
 from requorum.hosts.diagnosis.preflight.requirements import denied_directories, new_owner_of
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.system import COPY_PREFIX
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.backup import BackupPaths
 from requorum.run.change import Change

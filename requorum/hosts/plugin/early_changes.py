@@ -24,7 +24,7 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import chosen_copy, undecid
 from requorum.hosts.diagnosis.keep_stopped import UNFENCED, is_fenceable
 from requorum.hosts.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.operations.etcd import put_back
 from requorum.hosts.operations.fence import fence_host
 from requorum.hosts.procedures import inspection

@@ -10,9 +10,9 @@ from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.postponed import FENCE, JOIN, Postponed, left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
-from requorum.hosts.launchers.discovery.questions import advise_completion
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.questions import advise_completion
 from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN

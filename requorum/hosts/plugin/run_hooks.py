@@ -21,7 +21,7 @@ from requorum.hosts.recovery.background import Background
 from requorum.hosts.recovery.backups.fetch import BackgroundFetch
 from requorum.hosts.recovery.joins.emptied import add_learned_joiners, find_late_hosts
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey import wal_cache
+from requorum.hosts.storage import wal_cache
 from requorum.hosts.survey.describe import describe_commands
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import RunHooks

@@ -6,10 +6,10 @@ import pytest
 
 from requorum.hosts.plugin import readiness
 from requorum.hosts.procedures.registry import Procedures
+from requorum.hosts.recovery.coverage import missing_quorum, unreadable_hosts
 from requorum.hosts.recovery.joins.emptied import find_late_hosts
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.coverage import missing_quorum, unreadable_hosts
 from requorum.plugin.steps.definition import Step
 
 

@@ -16,7 +16,6 @@ from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.remembered import find_lost_in_markers, recall_decisions
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
-from requorum.hosts.launchers.discovery.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.overtaken import end_overtaken_repairs
@@ -32,6 +31,7 @@ from requorum.hosts.survey.describe import (
     leader_lost_at,
     member_state,
 )
+from requorum.hosts.survey.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.surveyor import Attempt, IdleHostError, ReprovisionedError, UndiscoveredError
 from requorum.inventory.amend import advise_hosts_block

@@ -10,10 +10,10 @@ from requorum.etcd.config.model import ConfigError
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import FORCE_FLAG
 from requorum.hosts.facts.marker import UNFORCE_REPAIR
 from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts import config_files
+from requorum.hosts.launchers.facts.process import FORCE_FLAG
 from requorum.hosts.launchers.facts.service import MANAGER
 from requorum.hosts.operations import manual_force
 from requorum.hosts.procedures.certificates.procedure import unresponsive_members

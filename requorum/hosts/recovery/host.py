@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.without_member import HostWithoutMember
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember

@@ -36,7 +36,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import emptied_hosts, hosts_without_member
 from requorum.hosts.launchers.discovery.discover import Hints
-from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.survey.comparisons.members import compare_members
 from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor

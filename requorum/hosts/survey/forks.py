@@ -16,8 +16,8 @@ from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.hosts.diagnosis.assessment.excess import has_unusable_data
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.survey import wal_cache
-from requorum.hosts.survey.member_data import SEGMENTS
+from requorum.hosts.storage import wal_cache
+from requorum.hosts.storage.member_data import SEGMENTS
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
 
 

@@ -21,8 +21,8 @@ from requorum.hosts.diagnosis.assessment.excess import has_unusable_data, stored
 from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history
 from requorum.hosts.diagnosis.assessment.origins import is_founder, is_restored, revision_of
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.storage.member_data import SEGMENTS, read_data, read_settled
 from requorum.hosts.survey.forks import with_forks
-from requorum.hosts.survey.member_data import SEGMENTS, read_data, read_settled
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.probes.database import read_database
 

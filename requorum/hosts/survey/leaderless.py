@@ -12,10 +12,10 @@ from requorum.hosts.diagnosis.preflight.stopped import is_stopped
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine import activity, running
 from requorum.hosts.facts.machine.activity import Activity, State
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import RunningEtcd
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.state import service_log
+from requorum.hosts.launchers.facts.process import Process
 from requorum.remote import Remote, RemoteError, harmless
 
 

@@ -19,10 +19,10 @@ from requorum.hosts.diagnosis.preflight.capacity import QUOTA, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.machine.running import HTTP_GET, list_metrics_urls
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.launchers.advice import advise_edit
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.survey.leaderless import process_of
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.run.performance.facts import (

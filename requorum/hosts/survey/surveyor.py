@@ -33,7 +33,6 @@ from requorum.hosts.facts import client_host, marker
 from requorum.hosts.facts.client_host import ClientHostFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, commands
-from requorum.hosts.facts.machine import process
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.machine.activity import Activity
 from requorum.hosts.facts.network.addresses import answering_command, parse_resolved, resolve_command
@@ -49,16 +48,16 @@ from requorum.hosts.launchers.containers.mounts import remapped_directories
 from requorum.hosts.launchers.discovery.discover import Hints, can_help_peers
 from requorum.hosts.launchers.discovery.emptied import EmptiedError, discover_unless_emptied
 from requorum.hosts.launchers.discovery.observation import find_strangers
-from requorum.hosts.launchers.facts import compose_settings, config_files, preamble
+from requorum.hosts.launchers.facts import compose_settings, config_files, preamble, process
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, unreadable_file
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
-from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.platform import Platform
+from requorum.hosts.storage.member_data import read_data, read_settled
 from requorum.hosts.survey.answers import RERUN, Answers, is_incomplete
 from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
-from requorum.hosts.survey.member_data import read_data, read_settled
 from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
 from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.without_login import probe_quorum

@@ -11,9 +11,9 @@ from requorum.etcd.config.model import Launch
 from requorum.etcd.config.observation import Observation, agree, combine, read_command
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.values import PEER_URLS, parse_flags
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.launchers.facts.observation_peers import suggest
 from requorum.hosts.launchers.facts.observed import Launcher, ObservedSource
+from requorum.hosts.launchers.facts.process import Process
 from requorum.statefulset.facts.observations import PodObservation, Source, find_patterns
 from requorum.statefulset.facts.settings import parse_settings
 from tests.unit.statefulset.builders import workload

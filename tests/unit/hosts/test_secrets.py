@@ -23,9 +23,8 @@ from requorum.hosts.clients.ansible.changes import EditLocalFile
 from requorum.hosts.clients.flannel import facts as flannel
 from requorum.hosts.clients.openshift import api, config
 from requorum.hosts.clients.openshift import facts as openshift
-from requorum.hosts.facts.machine import process
 from requorum.hosts.launchers.containers import manifest
-from requorum.hosts.launchers.facts import config_files, service
+from requorum.hosts.launchers.facts import config_files, process, service
 from requorum.plugin.steps.assertions import assertion_message, describe_mismatch
 from requorum.remote import CommandEnded, LocalRunner, harmless, redact
 from requorum.remote.recording import recorded_errors, recorded_output

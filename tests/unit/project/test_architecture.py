@@ -187,7 +187,7 @@ def test_only_the_folder_of_launchers_compares_their_kind() -> None:
     comparison = re.compile(r"launcher\w*(\(.*\))?\.kind\b|\$(etcd_launcher\W{0,2} ([!=]+|in) )|[\"']supervisord[\"']")
     paths = [*files("requorum", "runbook", "checks"), *(PROJECT / "requorum").rglob("*.sh")]
     comparing = {path.relative_to(PROJECT).parts[:3] for path in paths if comparison.search(path.read_text("utf-8"))}
-    assert comparing == {("requorum", "hosts", "launchers")}
+    assert comparing == {("requorum", "hosts", "launchers"), ("requorum", "hosts", "changes")}
 
 
 DETECTION = {

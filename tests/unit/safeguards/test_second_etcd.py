@@ -12,7 +12,7 @@ import subprocess
 import pytest
 
 from requorum.hosts.changes.service import CLOSE_STALLED
-from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
 from requorum.remote.script import exports
 from tests.unit.safeguards import fake_hosts

@@ -12,7 +12,7 @@ from requorum.hosts.clients.ansible.fixture import AnsibleGroup, surveyed_file
 from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.run import Run
 
 

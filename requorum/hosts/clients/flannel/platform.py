@@ -10,7 +10,7 @@ from requorum.hosts.clients.flannel import operations
 from requorum.hosts.clients.flannel.facts import COMMAND, RESTART, SUBNET, Flannel, flannel_of, parse
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
-from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Output
 from requorum.run.change import Change

@@ -11,7 +11,7 @@ from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.discovery_errors import NEEDS_ROOT
-from requorum.hosts.recovery.platform import Platform
+from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, UnexpectedOutputError

@@ -20,8 +20,8 @@ from requorum.hosts.diagnosis.endpoints import disagreements, host_addresses, ho
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.launchers.facts.discovery_errors import NEEDS_ROOT
+from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
-from requorum.hosts.recovery.platform import Platform
 from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, UnexpectedOutputError
 from requorum.remote.answers import TIMEOUT_EXITS

@@ -30,9 +30,9 @@ from requorum.hosts.facts.restore import Stage, staging_directory
 from requorum.hosts.operations.etcd import aside_directory
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey import wal_cache
+from requorum.hosts.storage import wal_cache
+from requorum.hosts.storage.member_data import SEGMENTS, compute_expected_state, fetched_store
 from requorum.hosts.survey.describe import has_restore_started
-from requorum.hosts.survey.member_data import SEGMENTS, compute_expected_state, fetched_store
 from requorum.offline.backups.snapshot_file import read_local
 from requorum.remote import Remote, UnexpectedOutputError, harmless
 from requorum.run.change import Change

@@ -15,13 +15,13 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import RERUN, command, lines, rerun_with
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.member_process import (
     has_deleted_files,
     has_wal_elsewhere,
     member_processes,
     process_with_detached_files,
 )
+from requorum.hosts.launchers.facts.process import Process
 
 
 def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:

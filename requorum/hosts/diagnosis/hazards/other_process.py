@@ -8,8 +8,8 @@ from __future__ import annotations
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.member_process import data_directory_of, is_other_etcd, member_processes
+from requorum.hosts.launchers.facts.process import Process
 
 
 def other_processes(facts: HostFacts) -> list[Process]:

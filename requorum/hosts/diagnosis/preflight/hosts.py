@@ -42,12 +42,12 @@ from requorum.hosts.diagnosis.preflight.start_failures import (
 from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.bump import has_bump_copy
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import FORCE_FLAG, Process
 from requorum.hosts.facts.member_process import has_wal_elsewhere
 from requorum.hosts.launchers.advice import advise_edit, advise_restart
 from requorum.hosts.launchers.facts.discovery_errors import advise_commands
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.offline import advise_by_hand
+from requorum.hosts.launchers.facts.process import FORCE_FLAG, Process
 from requorum.remote.probes.space import Place, check_room
 
 SANDBOX_BYTES = 128 << 20

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.model import EtcdConfig
-from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.facts.process import IS_RUNNING, Process
 from requorum.offline.logs.causes import LoggedCause
 
 _SAMPLES = 7

@@ -15,10 +15,10 @@ from urllib.parse import urlsplit
 
 from requorum.common.shell import shell_script
 from requorum.etcd.config.model import EtcdConfig
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.network.peers import Outcome
 from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.facts.process import Process
 
 HTTP_GET = CTL + peers.ASK + shell_script("hosts/facts/network/http_get.sh")
 """Shell: `http_get URL PATH [SECONDS]` asks the etcd process `pid`. It includes `CTL` and `peers.ASK`."""

@@ -12,11 +12,11 @@ from requorum.common.shell import assign, shell_script
 from requorum.etcd.tls.clocks import ClockOffset
 from requorum.hosts.facts.machine import requirements
 from requorum.hosts.facts.machine.nearby_data import NEARBY
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.machine.requirements import Provisions
 from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses
 from requorum.hosts.facts.shell import NEEDED
 from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.read_only import READ_ONLY
 from requorum.hosts.launchers.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.remote.probes.disk import Room

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 
 from requorum.common.shell import call, shell_script
 from requorum.etcd.tls.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.launchers.facts.preamble import variable_of
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import FIND
 
 _REJECTED = "rejected="

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from requorum.common.shell import shell_script
 from requorum.etcd.api.responses import Api, denial_in, parse_list, parse_status
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.key_pages import PAGES
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import FIND
 
 NOT_ACCEPTING = shell_script("hosts/facts/state/not_accepting.sh")

@@ -17,8 +17,8 @@ from itertools import takewhile
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.parsing.etcd_messages import READY
 from requorum.common.shell import assign, shell_script
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.facts.preamble import TLS_FILES, variable_of
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs.causes import MEASURED_ON_HOSTS, LoggedCause, find_logged_causes
 from requorum.offline.logs.errors import FATAL

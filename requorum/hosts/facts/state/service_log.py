@@ -6,7 +6,7 @@ import re
 from shlex import quote
 
 from requorum.common.shell import call, shell_script
-from requorum.hosts.facts.machine.process import IS_RUNNING, Process
+from requorum.hosts.launchers.facts.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs import contact
 from requorum.offline.logs.causes import MEASURED_ON_HOSTS, LoggedCause, find_logged_causes

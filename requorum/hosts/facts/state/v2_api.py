@@ -15,8 +15,8 @@ from requorum.etcd.api.responses import MemberList
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import is_true
 from requorum.etcd.versions import capabilities
-from requorum.hosts.facts.machine.process import IS_RUNNING, Process
 from requorum.hosts.facts.shell import CTL
+from requorum.hosts.launchers.facts.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import FIND
 from requorum.hosts.launchers.facts.service import Unit
 

@@ -10,11 +10,11 @@ from requorum.common import bundle
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.observation import DIRECTORY
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.without_member import EmptiedHost
 from requorum.hosts.launchers.discovery.discover import Hints, discover
 from requorum.hosts.launchers.discovery.emptied_facts import STEPS_FILE, search_data
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, Traces
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.resolve import Deployment
 from requorum.inventory.model import Launching
 from requorum.remote import Remote, harmless

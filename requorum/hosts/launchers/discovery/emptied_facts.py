@@ -16,7 +16,7 @@ from requorum.common.shell import shell_script
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.machine.nearby_data import SECONDS
-from requorum.hosts.survey.member_data import read_data
+from requorum.hosts.storage.member_data import read_data
 from requorum.remote import Remote, harmless
 from requorum.remote.probes.database import read_database
 

@@ -36,7 +36,7 @@ from requorum.hosts.launchers.facts.observed import (
     parse_record,
 )
 from requorum.hosts.launchers.facts.start_command import check_start_command
-from requorum.hosts.survey.member_data import read_data
+from requorum.hosts.storage.member_data import read_data
 from requorum.remote import Remote
 from requorum.remote.probes.database import read_database
 

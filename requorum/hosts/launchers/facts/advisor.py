@@ -11,7 +11,7 @@ from typing import ClassVar, Protocol, TypeVar
 
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Problem
-from requorum.hosts.facts.machine.process import Process
+from requorum.hosts.launchers.facts.process import Process
 
 Facts = TypeVar("Facts")
 """Always `HostFacts`, which contain the advisor and so cannot be imported here."""

@@ -26,6 +26,8 @@ PODS, ASIDE_DIRECTORY = OPENSHIFT.directory, OPENSHIFT.aside_directory
 MANIFEST, PARKED, ASIDE = OPENSHIFT.places
 MASTER_CONFIG = "/etc/origin/master/master-config.yaml"
 """A host with this file and the manifest directory is an OpenShift master that runs etcd as a static pod."""
+RECOVERY_MARKER = "/var/lib/requorum/recovery.json"
+"""Exists while a recovery has pending work on the host. `hosts.facts.marker` reads it."""
 TOOLS = "/var/lib/requorum/tools"
 """Where a recovery extracts an image's etcd and etcdctl, for use while no container is running.
 

@@ -14,8 +14,6 @@ from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.etcd.config.values import FALSE_SPELLINGS, FORCE_MENTIONED, FORCE_TURNED_OFF
-from requorum.hosts.facts import marker
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers import compose_state, mounts
 from requorum.hosts.launchers.containers import pod as pod_facts
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
@@ -23,11 +21,13 @@ from requorum.hosts.launchers.containers.mounts import Volumes
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.hosts.launchers.facts.advisor import RuntimeAdvisor
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.read_only import READ_ONLY
 from requorum.hosts.launchers.facts.runtime import (
     FIND,
     FORCE_SHELL,
     MASTER_CONFIG,
+    RECOVERY_MARKER,
     SERVICE,
     Kind,
     RuntimeFacts,
@@ -65,7 +65,7 @@ _READ = (
     + assign(
         usual_conf=PATH,
         master_config=MASTER_CONFIG,
-        recovery_marker=marker.PATH,
+        recovery_marker=RECOVERY_MARKER,
         fence_path_format=_ANY_UNIT.fence,
         force_path_format=_ANY_UNIT.force,
         force_environment=FORCE_ENVIRONMENT,

@@ -10,9 +10,9 @@ from requorum.common.problems import Problem
 from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.launchers.facts.advisor import ProgramAdvice
 from requorum.hosts.launchers.facts.discovery_errors import advise_commands
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.launchers.facts.runtime import CONTAINER, MANIFEST
 from requorum.hosts.launchers.runtimes.base import check_unit_loaded, config_not_read
 from requorum.hosts.launchers.runtimes.static_pod.problems import manifest_missing

@@ -28,8 +28,8 @@ from requorum.hosts.changes.files import AssembleFile, RemoveFile, WriteFile
 from requorum.hosts.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
 from requorum.hosts.diagnosis.preflight.capacity import has_large_database
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.launchers.facts.discovery_errors import advise_commands
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.launchers.runtimes.base import (
     START_BY_RECOVERY,
     Runtime,

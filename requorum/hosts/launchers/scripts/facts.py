@@ -136,9 +136,7 @@ class LauncherScripts:
             calls += [f"ask_parents {process.pid}" for process in self._facts.processes[:1]]
         if self._launcher:
             calls.append(f'answer note "$(cat {DELETION_NOTE})"')
-            calls.append(
-                f"{shell_script('hosts/launchers/runtimes/data_only/barrier.sh')}choose_filter || answer filter none"
-            )
+            calls.append(f"{shell_script('hosts/changes/barrier.sh')}choose_filter || answer filter none")
         return self._ask(*calls) if calls else {}
 
     @cached_property

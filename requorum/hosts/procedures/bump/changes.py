@@ -23,8 +23,8 @@ from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.service import api_from_data
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.hosts.procedures.restore.changes import at_stage, define_staging
 from requorum.hosts.survey.comparisons.hashes import needs_test_key

@@ -23,8 +23,8 @@ from requorum.hosts.changes.wal import Append
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.bump import bump_stage
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.operations.etcd import commit_record
 from requorum.hosts.procedures.bump.changes import StageBump, revision_of_backup
 from requorum.hosts.recovery.background import Background

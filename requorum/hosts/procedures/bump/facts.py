@@ -16,7 +16,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.member_data import has_unapplied_kubernetes_write, predict_keys
+from requorum.hosts.storage.member_data import has_unapplied_kubernetes_write, predict_keys
 from requorum.remote import Remote
 
 MAX_FETCHED = 128 << 20

@@ -18,9 +18,9 @@ from requorum.hosts.procedures.bump import early_copy
 from requorum.hosts.procedures.bump.changes import Force, StageBump
 from requorum.hosts.procedures.bump.operations import stage, stage_database, staged_snap_dir
 from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.survivor_comparison import compare_with_database, forced_copy_path
+from requorum.hosts.storage.member_data import predict_keys
 from requorum.hosts.survey.comparisons.hashes import SMALL_BYTES
-from requorum.hosts.survey.comparisons.survivor import compare_with_database, forced_copy_path
-from requorum.hosts.survey.member_data import predict_keys
 from requorum.remote import UnexpectedOutputError, harmless
 from requorum.remote.probes.database import read_database
 from requorum.run.change import Change

@@ -14,8 +14,8 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.key_pages import PAGES, encode_bounds
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.storage.member_data import fetch_database, fetched_store
 from requorum.hosts.survey.comparisons.hashes import page_bounds
-from requorum.hosts.survey.member_data import fetch_database, fetched_store
 from requorum.offline.backups.database_file import inspect_database
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
 from requorum.remote.probes.database import read_database

@@ -20,8 +20,8 @@ from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.changes.sandbox_restore import define_restore
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.restore import Stage
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.remote import Remote
 from requorum.remote.probes.database import read_database
 from requorum.remote.sync import SET_SYNC_PROGRAM

@@ -12,7 +12,7 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import rerun_with
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, discard_advice
-from requorum.hosts.survey.member_data import verify_database
+from requorum.hosts.storage.member_data import verify_database
 from requorum.remote import UnexpectedOutputError, harmless
 
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)

@@ -18,11 +18,11 @@ from requorum.etcd.storage.keyless import find_lacking
 from requorum.hosts.diagnosis.assessment.capabilities import Shortfall
 from requorum.hosts.facts.bump import has_v2_data
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.storage.member_data import stored_digests
 from requorum.hosts.survey.authentication import is_auth_enabled
 from requorum.hosts.survey.comparisons.hashes import COMPACTED, page_bounds
 from requorum.hosts.survey.comparisons.keys import served_keys
 from requorum.hosts.survey.histories import find_keyless
-from requorum.hosts.survey.member_data import stored_digests
 from requorum.remote import Remote, UnexpectedOutputError
 from requorum.remote.probes.database import read_database
 

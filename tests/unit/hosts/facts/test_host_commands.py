@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.facts.machine import process
 from requorum.hosts.facts.machine import system as machine
+from requorum.hosts.launchers.facts import process
 from tests.unit.local_shell import variables_of
 
 MOUNTS = Path("/proc/self/mountinfo")

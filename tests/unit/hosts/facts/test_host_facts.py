@@ -16,10 +16,10 @@ import pytest
 from requorum.etcd.api.responses import Api, parse_hash, parse_list, parse_status
 from requorum.etcd.config import env_file
 from requorum.hosts.facts.host import commands
-from requorum.hosts.facts.machine import process
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.pki import certificates
 from requorum.hosts.facts.state import api as members
+from requorum.hosts.launchers.facts import process
 from requorum.hosts.launchers.facts.service import FENCE, Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from tests.unit.builders import parse_conf

@@ -10,9 +10,9 @@ import pytest
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.api import API_COMMAND, NOT_ACCEPTING
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.run.verdict import Verdict
 from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, survey
 from tests.unit.local_shell import LocalShell, stand_in, variables_of

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.hosts.survey import wal_cache
+from requorum.hosts.storage import wal_cache
 from tests.unit.etcd.request_writer import a_put, framed, numbered
 from tests.unit.etcd.wal_writer import Writer
 from tests.unit.hosts.survey.wal_host import DB, Member

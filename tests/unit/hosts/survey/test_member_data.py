@@ -13,7 +13,7 @@ import pytest
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.survey.member_data import compute_expected_state, predict_keys, read_data
+from requorum.hosts.storage.member_data import compute_expected_state, predict_keys, read_data
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError
 from requorum.remote.transfer import PROBE

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.wal.segment import crc32c
-from requorum.hosts.survey.member_data import read_data
+from requorum.hosts.storage.member_data import read_data
 from tests.unit.etcd.wal_writer import Writer, field, number, snap_file
 from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell

@@ -14,7 +14,7 @@ from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.wal.replay import Replay
 from requorum.hosts.facts.state.wal_files import FIRST as STEP
 from requorum.hosts.facts.state.wal_files import NO_STAMP, SETTLED_SECONDS
-from requorum.hosts.survey import wal_cache
+from requorum.hosts.storage import wal_cache
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.hosts.survey.wal_host import DB, Member
 from tests.unit.local_shell import stand_in

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.hosts.survey import wal_cache
-from requorum.hosts.survey.member_data import read_data
+from requorum.hosts.storage import wal_cache
+from requorum.hosts.storage.member_data import read_data
 from tests.unit.etcd.request_writer import put
 from tests.unit.etcd.wal_writer import FIRST, Writer
 from tests.unit.hosts.facts.samples import Sample

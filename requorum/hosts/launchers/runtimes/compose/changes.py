@@ -23,8 +23,8 @@ from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtc
 from requorum.hosts.changes.start_log import FAILURES, WATCH_LOG
 from requorum.hosts.facts.client_host import Facts
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import FORCE_FLAG, IS_RUNNING
 from requorum.hosts.launchers.containers.docker import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
+from requorum.hosts.launchers.facts.process import FORCE_FLAG, IS_RUNNING
 from requorum.hosts.launchers.runtimes.engines import UPDATE_POLICY
 from requorum.run.change import Change
 

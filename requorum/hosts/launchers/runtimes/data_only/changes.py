@@ -23,8 +23,8 @@ from requorum.hosts.changes.guard import LAUNCH
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING, ONLY_OPEN
 from requorum.hosts.launchers.facts.observed import START_OUTPUT
+from requorum.hosts.launchers.facts.process import IS_RUNNING, ONLY_OPEN
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.scripts.notes import DELETION_NOTE
 

@@ -13,10 +13,10 @@ from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, started
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.client_host import Facts
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
 from requorum.hosts.launchers.containers.pod_profile import OPENSHIFT, PodProfile
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import FORCE_SHELL, MANIFEST, PARKED, PROXIES
 
 EXIT_SECONDS = 120

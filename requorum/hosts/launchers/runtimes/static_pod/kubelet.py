@@ -20,9 +20,9 @@ from requorum.hosts.changes.maintenance import Maintenance
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.config_files import beside, location
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import FORCE_SHELL
 from requorum.hosts.launchers.runtimes.static_pod.changes import (
     MEMBER_POD_PROCESSES,

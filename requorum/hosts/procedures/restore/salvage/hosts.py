@@ -25,8 +25,8 @@ from requorum.hosts.diagnosis.assessment.origins import revision_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state import wal_files
 from requorum.hosts.procedures.restore.facts import has_newest_record
-from requorum.hosts.survey import wal_cache
-from requorum.hosts.survey.member_data import fetch_database
+from requorum.hosts.storage import wal_cache
+from requorum.hosts.storage.member_data import fetch_database
 from requorum.inventory import Inventory
 from requorum.offline.backups.snapshot_file import SnapshotError, read_file
 from requorum.offline.salvage.advice import RECOVERY

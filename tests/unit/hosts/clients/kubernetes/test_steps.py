@@ -14,8 +14,8 @@ from requorum.hosts.diagnosis.client_hosts import ClientSurvey, client_differenc
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import ClientHostFacts, with_clients
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts
+from requorum.hosts.recovery.coverage import unreadable_hosts
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
-from requorum.hosts.survey.coverage import unreadable_hosts
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     client,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import OpenFile
+from requorum.hosts.launchers.facts.process import OpenFile
 from tests.unit.builders import facts, machine, process
 
 MEMBER = "/var/lib/etcd/member"

@@ -12,8 +12,8 @@ from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.marker import Marker
+from requorum.hosts.launchers.facts.process import Process
 from requorum.inventory.decisions import with_decisions
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict

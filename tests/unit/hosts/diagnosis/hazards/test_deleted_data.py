@@ -9,8 +9,8 @@ import pytest
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.hosts.facts.state.v2_api import DENIED
+from requorum.hosts.launchers.facts.process import OpenFile, Process
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     THREE,

@@ -14,8 +14,8 @@ from requorum.hosts.diagnosis.addresses import without_foreign_response
 from requorum.hosts.diagnosis.preflight.start_failures import port_conflicts
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.hosts.facts.member_process import is_other_etcd
+from requorum.hosts.launchers.facts.process import OpenFile, Process
 from requorum.remote.probes.ports import LISTENERS, Listener, parse_listeners
 from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
 from tests.unit.hosts.diagnosis.messages import codes, text

@@ -10,11 +10,11 @@ from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.diagnosis.preflight.running import check_process, unknown_cause_problem, would_restart_unchanged
 from requorum.hosts.facts.machine.activity import Activity
-from requorum.hosts.facts.machine.process import OpenFile, Process
 from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.network.peers import Link, Outcome
 from requorum.hosts.facts.state.service_log import ERRORS_COMMAND, parse_causes, parse_errors
+from requorum.hosts.launchers.facts.process import OpenFile, Process
 from tests.unit import builders
 from tests.unit.local_shell import LocalShell, stand_in
 

@@ -11,8 +11,8 @@ from requorum.hosts import operations
 from requorum.hosts.changes.restart import KillHung
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import Activity, State
-from requorum.hosts.facts.machine.process import parse_open_files
 from requorum.hosts.facts.network.peers import Outcome
+from requorum.hosts.launchers.facts.process import parse_open_files
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.survey.leaderless import should_have_leader
 from requorum.run.verdict import Verdict

@@ -15,9 +15,9 @@ import pytest
 
 from requorum.hosts.facts.machine import activity
 from requorum.hosts.facts.machine.activity import State
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.network.peers import Outcome
+from requorum.hosts.launchers.facts.process import Process
 from tests.unit.builders import conf
 
 PROCESS = Process(1, 0, ("etcd",), {})

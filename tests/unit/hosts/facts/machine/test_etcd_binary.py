@@ -10,7 +10,7 @@ import pytest
 
 from requorum.hosts.changes import sandbox
 from requorum.hosts.facts.machine import system as machine
-from requorum.hosts.facts.machine.process import IS_RUNNING
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import (
     ASIDE,
     ETCD,

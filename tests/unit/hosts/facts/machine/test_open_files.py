@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.facts.machine.process import ONLY_OPEN, OpenFile, parse_open_files
+from requorum.hosts.launchers.facts.process import ONLY_OPEN, OpenFile, parse_open_files
 
 SEGMENT = "0000000000000000-0000000000000000.wal"
 NEWER = "0000000000000001-00000000000000a1.wal"

@@ -9,9 +9,9 @@ import pytest
 
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.v2_keys import Node, V2Keys, diff_members, diff_values, diff_with_running
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state import v2_api
+from requorum.hosts.launchers.facts.process import Process
 from tests.unit.builders import conf, healthy_api, members, process, unit
 from tests.unit.local_shell import LocalShell, stand_in
 

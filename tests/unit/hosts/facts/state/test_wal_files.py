@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts.facts.state.wal_files import FIRST, command
-from requorum.hosts.survey.wal_cache import Segment, WalCopy
+from requorum.hosts.storage.wal_cache import Segment, WalCopy
 from requorum.remote.transfer import received
 from tests.unit.local_shell import LocalShell, stand_in
 

@@ -12,10 +12,10 @@ from requorum.etcd.config.manifest import with_force
 from requorum.hosts.changes.backup import CopyConfiguration
 from requorum.hosts.changes.files import RestoreFile
 from requorum.hosts.changes.settings import EditSettings
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.facts.state import service_log
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts import preamble, service
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import KUBELET, LOG, TOOL, RuntimeFacts
 from requorum.hosts.launchers.facts.service import Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit

@@ -14,10 +14,10 @@ from requorum.etcd.config.model import Launch, variable_of
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import OpenFile
 from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.hosts.launchers.containers.manifest import ManifestError
 from requorum.hosts.launchers.containers.mounts import remapped_directories
+from requorum.hosts.launchers.facts.process import OpenFile
 from requorum.hosts.launchers.facts.runtime import MANIFEST
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 from requorum.hosts.survey.surveyor import Surveyor

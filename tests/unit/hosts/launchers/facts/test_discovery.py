@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.config.env_file import EnvFile
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.facts import config_files, discovery, preamble
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.resolve import interpret
 from requorum.hosts.launchers.facts.runtime import MANIFEST, TOOL
 from requorum.remote import RemoteError

@@ -10,8 +10,8 @@ import pytest
 
 from requorum.etcd.config.manifest import with_force
 from requorum.hosts.changes.backup import SavePodLog
-from requorum.hosts.facts.machine.process import IS_RUNNING
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
+from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
 from requorum.hosts.launchers.runtimes.static_pod.kubelet import ReturnManifest, RunPod, StopPod
 from requorum.run.change import ChangeFailedError

@@ -12,9 +12,9 @@ import pytest
 from requorum.common.parsing.urls import host_of
 from requorum.etcd.tls.certificates import Certificates
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.machine.process import OpenFile
 from requorum.hosts.facts.pki.ca import Ca
 from requorum.hosts.facts.pki.certificate_requests import CertificateRequests
+from requorum.hosts.launchers.facts.process import OpenFile
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.certificates import rules as renewal
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.facts.machine.process import Process
 from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.procedures.start import watch
 from requorum.hosts.procedures.start.fixture import Starter
 from requorum.run.diagnosis import RepairWork

@@ -9,10 +9,10 @@ import pytest
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.recovery.coverage import UNREACHABLE, describe_left_out, missing_quorum, unreadable_hosts
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.coverage import UNREACHABLE, describe_left_out, missing_quorum, unreadable_hosts
 from requorum.plugin import ALWAYS, ANSWERS, LOST
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict

@@ -17,6 +17,7 @@ from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.bump import ForcedCopy, is_bumped, parse_forced_copy
 from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.storage.member_data import fetched_store
 from requorum.hosts.survey.comparisons.hashes import (
     DatabaseFile,
     count_keys,
@@ -25,7 +26,6 @@ from requorum.hosts.survey.comparisons.hashes import (
     page_bounds,
 )
 from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
-from requorum.hosts.survey.member_data import fetched_store
 from requorum.remote import RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.probes.database import read_database
 from requorum.run.verdict import Verdict

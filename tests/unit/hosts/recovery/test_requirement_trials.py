@@ -10,7 +10,7 @@ import pytest
 
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import TOOLS
-from requorum.hosts.survey import trials
+from requorum.hosts.recovery import trials
 from tests.unit.builders import facts, machine
 from tests.unit.hosts.launchers.runtimes.hardened_host import HARDENED
 from tests.unit.hosts.launchers.runtimes.versioned_images import CONTAINER_HOST

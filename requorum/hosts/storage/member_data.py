@@ -25,7 +25,7 @@ from requorum.etcd.versions import capabilities
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.wal_files import SHA256
-from requorum.hosts.survey import wal_cache
+from requorum.hosts.storage import wal_cache
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.backups.snapshot_file import FileImage
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory, transfer

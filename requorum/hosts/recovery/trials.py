@@ -58,7 +58,7 @@ start_sandbox() {{
 {_start_sandbox(facts)}
 }}
 set -- {shlex.join(arguments)}
-{shell_script("hosts/survey/trials.sh")}"""
+{shell_script("hosts/recovery/trials.sh")}"""
 
 
 def parse(output: str) -> dict[str, str]:

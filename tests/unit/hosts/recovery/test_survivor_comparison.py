@@ -17,11 +17,11 @@ from requorum.hosts.facts.bump import parse_forced_copy
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.recovery import survivor_comparison as verify_survivor
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.comparisons import survivor as verify_survivor
-from requorum.hosts.survey.comparisons.survivor import compare_with_backup
+from requorum.hosts.recovery.survivor_comparison import compare_with_backup
 from requorum.offline.backups.key_store import KeyValue
 from requorum.remote import UnexpectedOutputError
 from requorum.run.unknown import UnreachableHost

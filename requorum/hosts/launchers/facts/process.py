@@ -17,7 +17,7 @@ from requorum.remote.recording import filtered, omitted
 _DELETED = " (deleted)"
 _UNSEEN = " (not seen from the host)"
 
-ONLY_OPEN = shell_script("hosts/facts/machine/open_files.sh")
+ONLY_OPEN = shell_script("hosts/launchers/facts/open_files.sh")
 """Shell: `only_open /proc/PID` sets `held` for `parse_open_files`. It compares inodes, because a container has its own mounts.
 
 etcd keeps using its open files after their directory was deleted, moved, replaced or mounted over.
@@ -27,19 +27,19 @@ etcd keeps using its open files after their directory was deleted, moved, replac
 _IS_WORKLOAD = f"is_workload_etcd() {{ {is_workload('$1')}; }}\n"
 _IS_PROXY = f"is_proxy_argument() {{ case $1 in {PROXIES}) return 0;; esac; return 1; }}\n"
 
-_IS_OWN = shell_script("hosts/facts/machine/process.sh") + _IS_WORKLOAD
+_IS_OWN = shell_script("hosts/launchers/facts/process.sh") + _IS_WORKLOAD
 
 _LIST = (
     "#: list the running etcd processes\n"
     + ONLY_OPEN
     + _IS_OWN
-    + shell_script("hosts/facts/machine/process_list.sh")
+    + shell_script("hosts/launchers/facts/process_list.sh")
     + "list_etcd_processes\n"
 )
 _INFO_FLAGS = frozenset({"--version", "-version", "--help", "-help", "-h"})
 _FORCE_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
 
-IS_RUNNING = FIRST_ARGUMENT + _IS_OWN + _IS_PROXY + shell_script("hosts/facts/machine/etcd_lives.sh")
+IS_RUNNING = FIRST_ARGUMENT + _IS_OWN + _IS_PROXY + shell_script("hosts/launchers/facts/etcd_lives.sh")
 """Shell: `etcd_lives [SECONDS]` succeeds if an etcd process that may be a member is running."""
 
 
