@@ -58,13 +58,13 @@ def pytest_collection():
         return (yield)
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Mark the tests before `-m` selects from them, and sort those that are left."""
-    tiers.mark_tiers(items)
-    result = yield
-    tiers.put_long_files_first(items)
-    return result
+    """Mark the tests before `-m` selects from them."""
+    for test in items:
+        tiers.mark_tier(test)
+    # The longest rehearsals go first. One that starts late leaves the other worker idle.
+    items.sort(key=tiers.boots_kubernetes, reverse=True)
 
 
 @pytest.fixture(autouse=True)

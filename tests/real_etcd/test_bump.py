@@ -41,7 +41,7 @@ def join(cluster: Cluster, member: Member) -> Member:
     return joiner
 
 
-@pytest.mark.parametrize("was_compacted", [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.parametrize("was_compacted", [False, True])
 def test_only_the_revision_changes(etcds: list[Etcd], tmp_path: Path, was_compacted: bool) -> None:
     for etcd in etcds:
         with Cluster.of(etcd, tmp_path / etcd.version, 1) as cluster:
@@ -72,7 +72,7 @@ def test_only_the_revision_changes(etcds: list[Etcd], tmp_path: Path, was_compac
             assert member.hash_at(revision + 2) == joiner.hash_at(revision + 2)
 
 
-@pytest.mark.parametrize("is_behind", [True, pytest.param(False, marks=pytest.mark.full)])
+@pytest.mark.parametrize("is_behind", [True, False])
 def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) -> None:
     """If the database is behind the WAL, those writes keep their revisions, and explain the differences from the backup."""
     for etcd in etcds:
@@ -153,7 +153,6 @@ def test_report_of_a_discarded_copy_causes_no_differences(etcds: list[Etcd], tmp
         assert f"revision {base} has been compacted" in note
 
 
-@pytest.mark.full
 def test_authentication_that_only_the_wal_enables(etcds: list[Etcd], tmp_path: Path) -> None:
     """The login check must notice it, and the sandbox must get a certificate for root."""
     for etcd in etcds:
@@ -178,7 +177,6 @@ def test_authentication_that_only_the_wal_enables(etcds: list[Etcd], tmp_path: P
             assert not run(NOBODY, "get", "new")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("was_enabled", [False, True], ids=["auth enable has failed", "auth disable"])
 def test_no_login_is_needed_after_the_wal(etcds: list[Etcd], tmp_path: Path, was_enabled: bool) -> None:
     for etcd in etcds:

@@ -90,7 +90,6 @@ def test_a_copy_with_users_is_hashed(etcds: list[Etcd], tmp_path: Path) -> None:
             assert confirmed_by(member, filled(etcd, folder / "users", auth=True))
 
 
-@pytest.mark.full
 def test_a_copy_with_the_corrupt_alarm_is_compacted_and_hashed(etcds: list[Etcd], tmp_path: Path) -> None:
     for etcd in (one for one in etcds if one.supports_hash):
         folder = tmp_path / etcd.version

@@ -24,7 +24,7 @@ def bash(member: Member, script: str, stdin: bytes = b"") -> bytes:
     return subprocess.check_output(["bash", "-c", script], input=stdin, env=env, timeout=120)
 
 
-@pytest.mark.parametrize("which", [slice(1), pytest.param(slice(None), marks=pytest.mark.full)], ids=["one", "all"])
+@pytest.mark.parametrize("which", [slice(1), slice(None)], ids=["one", "all"])
 def test_the_database_shrinks_to_the_estimate(etcds: list[Etcd], tmp_path: Path, which: slice) -> None:
     pairs = {f"{prefix}{n}": "v" * size for prefix, (count, size) in SHAPES.items() for n in range(count)}
     for etcd in etcds[which]:
@@ -47,7 +47,7 @@ def test_the_database_shrinks_to_the_estimate(etcds: list[Etcd], tmp_path: Path,
                 assert size == pytest.approx(usage.size, rel=0.08), etcd.version
 
 
-@pytest.mark.parametrize("which", [slice(1), pytest.param(slice(None), marks=pytest.mark.full)], ids=["one", "all"])
+@pytest.mark.parametrize("which", [slice(1), slice(None)], ids=["one", "all"])
 @pytest.mark.parametrize("keys", [["a", "z"], ["\0", "\0a", "\1", "z"]], ids=["text", "binary"])
 def test_keys_are_listed_at_the_quota(etcds: list[Etcd], tmp_path: Path, which: slice, keys: list[str]) -> None:
     """Older releases refuse even a read-only transaction there (etcd issue 13429)."""

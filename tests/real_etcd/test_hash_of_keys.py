@@ -36,7 +36,7 @@ def equal_hash(members: list[Member], revision: int, *, of_keys: bool = True) ->
     return found[0]
 
 
-@pytest.mark.parametrize("which", [slice(1), pytest.param(slice(None), marks=pytest.mark.full)], ids=["one", "all"])
+@pytest.mark.parametrize("which", [slice(1), slice(None)], ids=["one", "all"])
 def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path, which: slice) -> None:
     for etcd in etcds[which]:
         with Cluster.of(etcd, tmp_path / etcd.version, 2) as cluster:

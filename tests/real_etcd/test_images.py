@@ -40,14 +40,13 @@ def test_a_sample_of_images(etcds: list[Etcd], seed: str, tmp_path: Path) -> Non
     assert len(predicted(found)) > len(found) / 3
 
 
-@pytest.mark.full
 def test_a_few_images_of_rare_loads(etcds: list[Etcd], seed: str, tmp_path: Path) -> None:
     """There are too few images to assert a ratio, but each load must yield at least one verified prediction."""
     found = run(etcds, seed, RARE, 4 * len(etcds), tmp_path, 3)
     assert {one.load for one in predicted(found)} == set(RARE)
 
 
-@pytest.mark.full
+@pytest.mark.on_request  # a long suite: tox -e tail
 def test_every_kind_of_load_and_image(etcds: list[Etcd], seed: str, tmp_path: Path, results: Results) -> None:
     found = run(etcds, seed, LOADS, IMAGES, tmp_path, 15)
     assert len(predicted(found)) > len(found) / 3

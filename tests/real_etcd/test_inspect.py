@@ -242,7 +242,6 @@ def test_a_mixed_load_matches_its_wal_unless_a_value_is_changed(etcds: list[Etcd
         assert is_produced_by(images[-1].replace(b"first value", b"other value"), stretch) is False, etcd.version
 
 
-@pytest.mark.full
 def test_the_prediction_matches_etcd(etcds: list[Etcd], inspect: Inspect, tmp_path: Path) -> None:
     wrong = []
     for etcd in etcds:

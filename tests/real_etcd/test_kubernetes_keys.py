@@ -20,7 +20,7 @@ POD = b"/registry/pods/default/web"
     ("key", "fate", "is_kubernetes"),
     [
         pytest.param(POD, "kept", True, id="old key"),
-        pytest.param(b"/kubernetes.io/" + b"a" * 200, "kept", True, id="long key", marks=pytest.mark.full),
+        pytest.param(b"/kubernetes.io/" + b"a" * 200, "kept", True, id="long key"),
         pytest.param(POD, "unapplied", True, id="only in the WAL"),
         pytest.param(POD, "deleted", False, id="deleted key"),
         pytest.param(b"/micro/registry/web", "kept", False, id="similar key"),

@@ -28,7 +28,7 @@ def test_a_sample_of_power_losses(etcds: list[Etcd], seed: str, tmp_path: Path) 
     run(etcds, seed, len(etcds), tmp_path)
 
 
-@pytest.mark.full
+@pytest.mark.on_request  # a long suite: tox -e tail
 def test_etcd_alone_loses_acknowledged_writes_and_requorum_does_not(
     etcds: list[Etcd], seed: str, tmp_path: Path, results: Results
 ) -> None:

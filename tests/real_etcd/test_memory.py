@@ -99,13 +99,12 @@ def test_two_segments(tmp_path: Path) -> None:
     print(read_in_child(tmp_path, last, last - 1))
 
 
-@pytest.mark.full
 def test_a_gigabyte(tmp_path: Path) -> None:
     last = write_log(tmp_path / "member/wal", 16)
     print(read_in_child(tmp_path, last, last - 1))
 
 
-@pytest.mark.parametrize("mib", [4, pytest.param(48, marks=pytest.mark.full)])
+@pytest.mark.parametrize("mib", [4, 48])
 def test_small_entries(tmp_path: Path, mib: int) -> None:
     """Entries of a few hundred bytes. The database has applied none of them, so the position of each is kept."""
     folder = tmp_path / "member/wal"

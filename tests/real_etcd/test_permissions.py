@@ -49,7 +49,6 @@ def copy_at(member: Member, revision: int, to: Path) -> bytes:
     return to.read_bytes()
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("is_enabled_in_wal", [False, True])
 def test_refused_writes_are_predicted(etcds: list[Etcd], tmp_path: Path, monkeypatch, is_enabled_in_wal: bool) -> None:
     """The sandbox is queried once with the password, and once without, when it needs a certificate."""

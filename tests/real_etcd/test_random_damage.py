@@ -39,7 +39,6 @@ def test_etcd_agrees_about_a_sample_of_images(judge, seed):
     assert all(f"| `{kind}` |" in done.stdout for kind in KINDS)
 
 
-@pytest.mark.full
 def test_a_release_that_overlooks_a_damaged_freelist_fails(judge):
     done = judge(f"--images={len(KINDS)}", "--seed=1", "--kind=freelist-page", f"--release={FOURTH}")
     assert done.returncode == 1

@@ -38,7 +38,7 @@ from tests.real_etcd.tail_host import LocalHost, facts_of
 from tests.real_etcd.tail_load import Writer
 
 FAST = ("--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=40")
-SEEDS, SEEDS_IN_CI = 100, 3
+SEEDS = 100
 
 
 @dataclass(frozen=True)
@@ -139,9 +139,7 @@ def folder() -> Iterator[Path]:
         yield Path(name)
 
 
-@pytest.mark.parametrize(
-    "number", [pytest.param(n, marks=[pytest.mark.full] * (n >= SEEDS_IN_CI)) for n in range(SEEDS)]
-)
+@pytest.mark.parametrize("number", range(SEEDS))
 def test_random_writes_are_replayed_to_each_revision(etcds: list[Etcd], seed: str, number: int, folder: Path) -> None:
     etcd, rng = etcds[number % len(etcds)], random.Random(f"{seed}-{number}")
     with Cluster.of(etcd, folder / "source", 1, *FAST) as cluster:
@@ -171,7 +169,6 @@ def test_a_host_with_an_older_etcd_does_not_replay(etcds: list[Etcd], folder: Pa
     assert "etcd 3.99" in raised.value.problem.remedy
 
 
-@pytest.mark.full
 def test_writes_that_an_alarm_or_a_permission_refused_stay_refused(etcds: list[Etcd], folder: Path) -> None:
     for etcd in etcds:
         with Cluster.of(etcd, folder / "source", 1, *FAST) as cluster:
@@ -196,7 +193,6 @@ def test_writes_that_an_alarm_or_a_permission_refused_stay_refused(etcds: list[E
             assert (result.auth_enabled, [one.key for one in state_of(result).keys]) == (True, [b"allowed"])
 
 
-@pytest.mark.full
 def test_a_wal_that_ends_under_the_corrupt_alarm_is_replayed(etcds: list[Etcd], folder: Path) -> None:
     for etcd in (one for one in etcds if one.supports_hash):
         with Cluster.of(etcd, folder / "source", 1, *FAST) as cluster:

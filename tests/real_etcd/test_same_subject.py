@@ -21,7 +21,7 @@ from tests.unit.local_shell import LocalShell
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the programs are kept with the lab's")
 
 
-@pytest.fixture(scope="module", params=["rsa", pytest.param("ecdsa", marks=pytest.mark.full)])
+@pytest.fixture(scope="module", params=["rsa", "ecdsa"])
 def files(request, tmp_path_factory):
     """Return a directory of certificates that all have the same subject."""
     directory = tmp_path_factory.mktemp("certificates")

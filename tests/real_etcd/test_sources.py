@@ -118,12 +118,9 @@ DAMAGE = {  # what is done, whether the member's database is then the base, and 
     "db zeroed": (lambda root, _: (root / DB).write_bytes(bytes(1 << 16)), False, False),
     "snap missing": (lambda root, _: shutil.rmtree((root / DB).parent), False, False),
 }
-IN_CI = ("WAL checksum", "WAL truncated", "db page")
 
 
-@pytest.mark.parametrize(
-    "kind", [pytest.param(kind, marks=() if kind in IN_CI else pytest.mark.full) for kind in DAMAGE]
-)
+@pytest.mark.parametrize("kind", DAMAGE)
 def test_one_damaged_file_costs_no_write(recorded: list[Recorded], tmp_path: Path, kind: str) -> None:
     damage, *expected = DAMAGE[kind]
     for one, hosts in copies(recorded, tmp_path):
@@ -134,7 +131,6 @@ def test_one_damaged_file_costs_no_write(recorded: list[Recorded], tmp_path: Pat
         assert ("has no checksum" in str(replay.notes)) == bool(replay.base and not replay.base.has_checksum)
 
 
-@pytest.mark.full
 def test_a_backup_bridges_damage_before_it(recorded: list[Recorded], tmp_path: Path) -> None:
     for one, hosts in copies(recorded, tmp_path):
         (hosts.root / DB).unlink()
@@ -194,7 +190,6 @@ def test_a_database_on_which_etcd_crashes_is_the_last_choice(recorded: list[Reco
         assert hosts.choose().base.revision == one.states[-1][0]
 
 
-@pytest.mark.full
 def test_after_a_restore_the_old_data_is_reached_only_by_number(recorded: list[Recorded], tmp_path: Path) -> None:
     for one, hosts in copies(recorded, tmp_path):
         (hosts.root / "m0").rename(hosts.root / "backup/old")
@@ -275,7 +270,6 @@ def test_a_full_disk_only_drops_the_hint(
             assert sources.later_writes() is None
 
 
-@pytest.mark.full
 def test_no_replay_crosses_a_bump(etcds: list[Etcd], tmp_path: Path) -> None:
     with Cluster.of(etcds[-1], tmp_path / "cluster", 1) as cluster:
         [member] = cluster.members

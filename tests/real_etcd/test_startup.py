@@ -6,8 +6,6 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
-
 from tests.real_etcd.starts import is_able_to_start
 from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64
 from tests.real_etcd.tail_host import LocalHost, facts_of, read
@@ -45,7 +43,6 @@ def fill(member: Member) -> None:
     member.process.wait(60)
 
 
-@pytest.mark.full
 def test_the_prediction_matches_etcd(etcds: list[Etcd], tmp_path: Path) -> None:
     wrong = []
     for etcd in etcds:

@@ -86,7 +86,7 @@ def trials(etcd: Etcd, data: Path) -> tuple[VerifyOnCopy, VerifyOnCopy]:
     return trial, replace(trial, append=replace(trial.append, record=record))
 
 
-@pytest.mark.parametrize("last", ["revoke", *(pytest.param(one, marks=pytest.mark.full) for one in ("put", "delete"))])
+@pytest.mark.parametrize("last", ["revoke", "put", "delete"])
 def test_a_dropped_entry_is_found_without_the_database(
     etcds: list[Etcd], last: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -98,7 +98,6 @@ def test_a_dropped_entry_is_found_without_the_database(
             wrong.do(LocalHost(etcd))
 
 
-@pytest.mark.full
 def test_writes_under_the_corrupt_alarm_stay_refused(etcds: list[Etcd], tmp_path: Path) -> None:
     for etcd in (one for one in etcds if one.supports_hash):
         trial, _ = trials(etcd, image(etcd, tmp_path / etcd.version, "refused"))

@@ -1,7 +1,7 @@
 """What `inspect` and `check` say about an upgrade to 3.6, on files that real etcd 3.4 and 3.5 have written.
 
-If REQUORUM_ETCD names a directory with etcd 3.6, the tests marked `full` let it judge the answers. They also follow the
-remedies, with Debian's newest 3.5.
+If REQUORUM_ETCD names a directory with etcd 3.6, the tests marked `on_request` let it judge the answers. They also follow
+the remedies, with Debian's newest 3.5.
 """
 
 from __future__ import annotations
@@ -286,7 +286,7 @@ def test_a_database_that_lags_is_no_obstacle(tmp_path: Path, capfd: pytest.Captu
         assert inspect(member.data, capfd) == []
 
 
-@pytest.mark.full
+@pytest.mark.on_request
 def test_etcd_3_6_agrees(etcd_3_6: Etcd, cluster: Cluster, case: Case, capfd: pytest.CaptureFixture[str]) -> None:
     ids = list_ids(cluster.members[0])
     codes = ask(cluster, capfd)
@@ -295,7 +295,7 @@ def test_etcd_3_6_agrees(etcd_3_6: Etcd, cluster: Cluster, case: Case, capfd: py
     assert case.reaction in reaction
 
 
-@pytest.mark.full
+@pytest.mark.on_request
 def test_the_remedy_works(etcd_3_6: Etcd, cluster: Cluster, case: Case, capfd: pytest.CaptureFixture[str]) -> None:
     ids = list_ids(cluster.members[0])
     case.remedy(cluster)

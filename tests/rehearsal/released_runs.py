@@ -89,17 +89,13 @@ def python_in(checkout: Path, *arguments: str | Path) -> str:
     return done.stdout
 
 
-def sampled(*rotating: str, always: str = "", since: str = FIRST) -> pytest.MarkDecorator:
-    """Set `commit` to each release from `since` on. CI runs only those that are named, in a rotating group or `always`."""
-    marked = []
+def each_release(*, since: str = FIRST, always: str = "") -> pytest.MarkDecorator:
+    """Set `commit` to each release from `since` on. The release `always` is in every CI run."""
+    commits = []
     for commit in RELEASES[RELEASES.index(since) :]:
-        if commit == always:
-            marked.append(pytest.param(commit, marks=pytest.mark.always))
-        elif commit in rotating:
-            marked.append(pytest.param(commit))
-        else:
-            marked.append(pytest.param(commit, marks=pytest.mark.full))
-    return pytest.mark.parametrize("commit", marked)
+        marks = [pytest.mark.always] if commit == always else []
+        commits.append(pytest.param(commit, marks=marks))
+    return pytest.mark.parametrize("commit", commits)
 
 
 def _correct_lower_bound(then: dict, now: dict) -> None:

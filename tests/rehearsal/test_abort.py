@@ -35,8 +35,6 @@ FLAG_REMOVED = "test_restart_survivor[etcd-0.example.com] change 2"
 UNDONE = ("Every host is back in its original state.", "The backups stay on the hosts: /backup/etcd-*-")
 FINISH = "Finish the recovery: run `pytest runbook/ --inventory"
 
-full = pytest.mark.full
-
 
 def killed(lab: Lab, point: str, how: str = "after", *arguments: str) -> None:
     """Run the runbook and kill it with SIGKILL at `point`."""
@@ -66,9 +64,9 @@ def assert_refused(lab: Lab, *says: str, verdict: str, inventory: Path | None = 
 @pytest.mark.parametrize(
     ("point", "elsewhere"),
     [
-        pytest.param(STAGE_2, False, marks=full, id="stage 2"),
-        pytest.param(STAGE_3, False, marks=full, id="stage 3"),
-        pytest.param(STOPPED, True, marks=full, id="survivor stopped, other control node"),
+        pytest.param(STAGE_2, False, id="stage 2"),
+        pytest.param(STAGE_3, False, id="stage 3"),
+        pytest.param(STOPPED, True, id="survivor stopped, other control node"),
         pytest.param(
             BEFORE_FORCED_START, True, marks=pytest.mark.always, id="before the forced start, other control node"
         ),
@@ -87,7 +85,6 @@ def test_abort_restores_the_original_state(past3: Lab, tmp_path: Path, point: st
     )
 
 
-@full
 def test_new_recovery_succeeds_after_an_abort(lab3: Lab) -> None:
     writes = lost(lab3)
     killed(lab3, BEFORE_FORCED_START)
@@ -97,7 +94,6 @@ def test_new_recovery_succeeds_after_an_abort(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-@full
 def test_killed_abort_resumes(lab3: Lab) -> None:
     """The abort is killed four times, each time at a later step."""
     lost(lab3)
@@ -117,7 +113,7 @@ def test_killed_abort_resumes(lab3: Lab) -> None:
     ("point", "says"),
     [
         pytest.param(FORCED, "etcd-0.example.com: etcd is running with --force-new-cluster.", id="forced"),
-        pytest.param(FLAG_REMOVED, "The point of no return has passed. The member list", marks=full, id="flag removed"),
+        pytest.param(FLAG_REMOVED, "The point of no return has passed. The member list", id="flag removed"),
     ],
 )
 def test_abort_is_refused_after_the_forced_start(lab3: Lab, point: str, says: str) -> None:
@@ -127,7 +123,6 @@ def test_abort_is_refused_after_the_forced_start(lab3: Lab, point: str, says: st
     assert_refused(lab3, "[abort-too-late]", says, FINISH, verdict="unfinished")
 
 
-@full
 def test_abort_restarts_a_survivor_that_had_kept_running(lab3: Lab) -> None:
     broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
@@ -138,7 +133,6 @@ def test_abort_restarts_a_survivor_that_had_kept_running(lab3: Lab) -> None:
     assert lab3.run("etcd-0", "systemctl show etcd -p ActiveState").stdout == "ActiveState=activating\n"
 
 
-@full
 def test_abort_restarts_a_fenced_member_that_has_data(labs: Labs) -> None:
     """Two of five members still have data. Both have rebooted, so neither has a leader."""
     lab = labs(members=5)
@@ -154,7 +148,6 @@ def test_abort_restarts_a_fenced_member_that_has_data(labs: Labs) -> None:
     lab.run("etcd-1", "pidof etcd")
 
 
-@full
 def test_with_a_quorum_a_removal_is_the_point_of_no_return(lab3: Lab) -> None:
     writes = broken(lab3, ("etcd-2",), "destroyed")
     before = lab3.checksums()
@@ -170,7 +163,6 @@ def test_with_a_quorum_a_removal_is_the_point_of_no_return(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@full
 def test_abort_does_not_overwrite_manual_edits(lab3: Lab) -> None:
     lost(lab3)
     killed(lab3, STOPPED)
@@ -185,7 +177,6 @@ def test_abort_does_not_overwrite_manual_edits(lab3: Lab) -> None:
     )
 
 
-@full
 def test_abort_is_refused_if_the_survivors_marker_is_lost(lab3: Lab) -> None:
     """The marker is first emptied, then removed. The recovery can still be finished.
 
@@ -215,7 +206,6 @@ def test_abort_is_refused_if_the_survivors_marker_is_lost(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-@full
 def test_backup_and_abort_follow_symlinks(lab3: Lab) -> None:
     """The WAL directory and etcd.conf are symlinks. The backup has their contents, and an abort keeps the links."""
     move = """set -e
@@ -240,7 +230,6 @@ systemctl start --no-block etcd
     assert_cluster_complete(lab3, writes)
 
 
-@full
 def test_abort_is_refused_while_a_host_is_unreachable(lab3: Lab, tmp_path: Path) -> None:
     """The host may be fenced, so it must be declared lost first. Once it is back, another abort restores it too."""
     lost(lab3)
@@ -260,7 +249,6 @@ def test_abort_is_refused_while_a_host_is_unreachable(lab3: Lab, tmp_path: Path)
     assert [line for line in changed if ": boot:" not in line and ": process sshd:" not in line] == []
 
 
-@full
 def test_abort_is_refused_if_a_fenced_host_left_the_inventory(lab3: Lab, tmp_path: Path) -> None:
     """That host would not be inspected, so the abort could not claim that every host is in its original state."""
     lost(lab3)

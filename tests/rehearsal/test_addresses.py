@@ -24,8 +24,6 @@ Labs = Callable[..., Lab]
 ALL = ("etcd-0", "etcd-1", "etcd-2")
 CONF = "/etc/etcd/etcd.conf"
 
-pytestmark = pytest.mark.full
-
 
 def move(lab: Lab, names: Sequence[str], directory: Path, *, edit: bool = False) -> Lab:
     """Give these hosts other addresses, and return a view of the lab with those addresses and an inventory for them.

@@ -17,7 +17,6 @@ from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome
 UNKNOWN_MEMBER = "old=https://192.0.2.9:2380"
 
 
-@pytest.mark.full
 @pytest.mark.system("masters, Flannel and Ansible at once")
 def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callable[..., Lab], tmp_path: Path) -> None:
     lab = labs(topology="colocated", flannel=True)

@@ -74,7 +74,6 @@ all:
 
 
 @pytest.mark.system("Ansible inventory, INI")
-@pytest.mark.full
 def test_two_hosts_lose_their_data(lab3: Lab, tmp_path: Path) -> None:
     """With an INI file: kill a run after it has edited the group, abort it, then run the full recovery."""
     inventories = Inventories(lab3, tmp_path, "hosts", INI)
@@ -104,7 +103,6 @@ def test_two_hosts_lose_their_data(lab3: Lab, tmp_path: Path) -> None:
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("topology", "name", "content"),
     [
@@ -138,7 +136,6 @@ def test_other_topologies(labs: Callable[..., Lab], tmp_path: Path, topology: st
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     "point",
     [
@@ -161,7 +158,6 @@ def test_killed_run_resumes(lab3: Lab, tmp_path: Path, point: Point) -> None:
 
 
 @pytest.mark.system("Ansible inventory, YAML")
-@pytest.mark.full
 def test_two_hosts_are_declared_lost_and_return_later(lab3: Lab, tmp_path: Path) -> None:
     """With a YAML file: the group lists only the survivor for as long as it is the only member."""
     inventories = Inventories(lab3, tmp_path, "hosts.yml", YAML, lost=True)
@@ -186,7 +182,6 @@ def test_two_hosts_are_declared_lost_and_return_later(lab3: Lab, tmp_path: Path)
     assert run(lab3, "checks/", inventory=inventories.requorum).exit == 0
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("change", [1, 2])
 def test_abort_killed_while_restoring_the_group_resumes(lab3: Lab, tmp_path: Path, change: int) -> None:
     inventories = Inventories(lab3, tmp_path, "hosts", INI)
@@ -207,7 +202,6 @@ def test_abort_killed_while_restoring_the_group_resumes(lab3: Lab, tmp_path: Pat
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
 
-@pytest.mark.full
 def test_degraded_cluster(lab3: Lab, tmp_path: Path) -> None:
     """With quorum, only the removed member leaves the group."""
     inventories = Inventories(lab3, tmp_path, "hosts.yml", YAML)
@@ -223,7 +217,6 @@ def test_degraded_cluster(lab3: Lab, tmp_path: Path) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_host_with_a_ca_copy_replaces_the_lost_first_host(lab3: Lab, tmp_path: Path) -> None:
     """It is moved to the top, where openshift-ansible expects the CA. It moves back when the first host returns."""
     copied = lab3.run("etcd-0", "tar -C /etc/etcd -c ca | base64 -w0").stdout
@@ -249,7 +242,6 @@ def test_host_with_a_ca_copy_replaces_the_lost_first_host(lab3: Lab, tmp_path: P
     inventories.assert_unchanged()
 
 
-@pytest.mark.full
 def test_pending_group_edit_is_found_later(lab3: Lab, tmp_path: Path) -> None:
     """The hosts rejoined through another control node. The group on this control node still lacks them."""
     inventories = Inventories(lab3, tmp_path, "hosts", INI, lost=True)
@@ -271,8 +263,8 @@ def test_pending_group_edit_is_found_later(lab3: Lab, tmp_path: Path) -> None:
     ("name", "content", "says"),
     [
         ("hosts", b"[etcd]\netcd-[0:2.example.com\n", "hosts:2: expected a host name or a range"),
-        pytest.param("hosts.yml", b"all:\n  hosts: [a]\n", "hosts.yml:2: expected a mapping", marks=pytest.mark.full),
-        pytest.param("hosts", b"[etcd]\netcd-0\netcd-1\netcd-2\n", "cannot be found in it", marks=pytest.mark.full),
+        ("hosts.yml", b"all:\n  hosts: [a]\n", "hosts.yml:2: expected a mapping"),
+        ("hosts", b"[etcd]\netcd-0\netcd-1\netcd-2\n", "cannot be found in it"),
     ],
     ids=["ini", "yaml", "other-names"],
 )

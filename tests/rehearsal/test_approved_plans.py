@@ -7,8 +7,6 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, masters, wait
 from requorum.audit.journal.file import Journal
 from requorum.audit.plan_comparison import EARLIER, NOT_PENDING, Comparison, compare
@@ -25,8 +23,6 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-
-pytestmark = pytest.mark.full
 
 Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]

@@ -16,7 +16,6 @@ Labs = Callable[..., Lab]
     ("topology", "unit"),
     [("external", "etcd.service"), ("static-pod", pods.UNIT)],
 )
-@pytest.mark.full
 def test_disabled_survivor_is_enabled(labs: Labs, topology: str, unit: str) -> None:
     """etcd was started by hand or by a cluster manager. The plan shows that it will be enabled, and step 61 enables it."""
     lab = labs(topology=topology)
@@ -41,7 +40,6 @@ def test_disabled_survivor_is_enabled(labs: Labs, topology: str, unit: str) -> N
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_unclear_boot_state_is_only_a_warning(labs: Labs) -> None:
     """Another unit may start one that is `enabled-runtime`, `static` or `linked`, so step 61 must not fail for it."""
     lab = labs()

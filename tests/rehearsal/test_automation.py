@@ -46,7 +46,6 @@ def test_promtool_accepts_the_metrics_of_a_fleet(promtool: str) -> None:
     assert_complete_and_valid(promtool, render_metrics([*entries, Entry('a "wrong"\\\npäth', exit=4)], 1.5e9))
 
 
-@pytest.mark.full
 def test_a_script_follows_an_outage(labs: Callable[..., Lab], tmp_path: Path, promtool: str) -> None:
     lab = labs()
     written(lab)

@@ -25,8 +25,6 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 
-pytestmark = pytest.mark.full
-
 SURVIVOR = "etcd-0.example.com"
 DATA = f"backup/{SURVIVOR}-data.tar.gz"
 MEGABYTES = 40

@@ -19,8 +19,6 @@ from tests.rehearsal.v2_clients import fill
 
 Labs = Callable[..., Lab]
 
-pytestmark = pytest.mark.full
-
 
 def command(inventory: Path, *arguments: str) -> list[str]:
     return [sys.executable, "-m", "requorum", "backup", "-i", str(inventory), *arguments]

@@ -21,7 +21,6 @@ from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.quotas import RAISED, assert_complete, assert_quota, out_of_space
 from tests.rehearsal.runbook_runs import Done, run, written
 
-pytestmark = pytest.mark.full
 MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
 SLOW_START = 6
 """Seconds by which a start of etcd is delayed. A restart without quorum then takes longer than any election."""

@@ -88,7 +88,6 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     assert bumps_on(lab, SURVIVOR) == 2
 
 
-@pytest.mark.full
 def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
     lab = labs(release="trixie")
     writes = written(lab, 20)
@@ -116,7 +115,6 @@ def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
 
 
-@pytest.mark.full
 def test_cluster_that_was_forced_without_a_bump_is_bumped_later(labs: Labs, tmp_path: Path) -> None:
     lab = labs(release="trixie")
     seen = lose_ahead_of_survivor(lab)
@@ -143,7 +141,6 @@ def test_cluster_that_was_forced_without_a_bump_is_bumped_later(labs: Labs, tmp_
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("where", ["MoveAside .*before-bump", "RemoveStaging"])
 def test_one_rerun_removes_a_learner_that_the_forced_copy_has_kept(labs: Labs, tmp_path: Path, where: str) -> None:
     """The fourth release is killed during the swap or right after it, so the next run finds etcd stopped."""
@@ -161,7 +158,6 @@ def test_one_rerun_removes_a_learner_that_the_forced_copy_has_kept(labs: Labs, t
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("members_left", [1, 0], ids=["forced start", "salvage"])
 def test_kubernetes_keys_from_before_many_other_writes(labs: Labs, members_left: int) -> None:
     lab = labs(release="trixie")
@@ -179,7 +175,6 @@ def test_kubernetes_keys_from_before_many_other_writes(labs: Labs, members_left:
     assert bumps_on(lab, SURVIVOR) == 1
 
 
-@pytest.mark.full
 def test_authentication_that_only_the_wal_enables(labs: Labs, tmp_path: Path) -> None:
     """The survivor gets its earlier database back, as if it had crashed before it applied `auth enable`."""
     lab = labs(release="trixie")
@@ -202,7 +197,6 @@ def test_authentication_that_only_the_wal_enables(labs: Labs, tmp_path: Path) ->
     assert done.summary["revision_bump"] == MARGIN
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("where", ["StageRestore", "MoveAside .*before-bump"])
 def test_bump_of_the_second_release_is_finished(labs: Labs, tmp_path: Path, where: str) -> None:
     lab = labs(release="trixie")
@@ -216,7 +210,6 @@ def test_bump_of_the_second_release_is_finished(labs: Labs, tmp_path: Path, wher
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
 
 
-@pytest.mark.full
 def test_plan_of_the_third_release_keeps_its_late_bump(labs: Labs, tmp_path: Path) -> None:
     lab = labs(release="trixie")
     writes = written(lab, 20)
@@ -228,7 +221,6 @@ def test_plan_of_the_third_release_keeps_its_late_bump(labs: Labs, tmp_path: Pat
     assert COMPACTED in watch(lab, LOST[0], seen)
 
 
-@pytest.mark.full
 def test_bump_keeps_users_and_v2_data(labs: Labs, tmp_path: Path) -> None:
     lab = labs(release="trixie", v2=True)
     users.etcdctl_v2(lab, SURVIVOR, "set /coreos.com/network/config kept")
@@ -242,7 +234,6 @@ def test_bump_keeps_users_and_v2_data(labs: Labs, tmp_path: Path) -> None:
     assert users.etcdctl_v2(lab, LOST[0], "get /coreos.com/network/config").strip() == "kept"
 
 
-@pytest.mark.full
 def test_watcher_is_told_after_a_restore(labs: Labs, tmp_path: Path) -> None:
     lab = labs(release="trixie")
     before = write_pods(lab, SURVIVOR, 1)
@@ -256,7 +247,6 @@ def test_watcher_is_told_after_a_restore(labs: Labs, tmp_path: Path) -> None:
     assert bumps_on(lab, SURVIVOR) == 1
 
 
-@pytest.mark.full
 def test_static_pod_is_bumped_before_the_masters_restart(labs: Labs) -> None:
     lab = labs(topology="static-pod", release="trixie")
     masters.wait_ready(lab)
@@ -271,7 +261,6 @@ def test_static_pod_is_bumped_before_the_masters_restart(labs: Labs) -> None:
     assert (bumps_on(lab, lab.hosts[1].short), left_behind(lab)) == (1, [])
 
 
-@pytest.mark.full
 def test_container_never_serves_the_old_revision(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="container", release="trixie")
     write_pods(lab, SURVIVOR, 1)

@@ -35,8 +35,6 @@ STEP = f"test_issue_joiner_certificates[{NEW}.example.com]"
 ISSUING_NOTE = f"New certificates (server, peer) will be signed on {CA_HOST}.example.com for CN={NEW}.example.com"
 WORK_DIRECTORY = "/var/lib/requorum/certificates"
 
-full = pytest.mark.full
-
 
 def replace_host(lab: Lab) -> list[Write]:
     """Lose two of three hosts. One returns without data; the other is replaced by a new host without certificates."""
@@ -130,7 +128,6 @@ def test_a_new_host_gets_certificates(past3: Lab) -> None:
     assert_no_stray_keys(past3, done)
 
 
-@full
 def test_new_host_with_a_short_host_name(lab3: Lab) -> None:
     """The certificate must have the full name too: the installer uses `hostname -f`, and masters connect to that name."""
     writes = replace_host(lab3)
@@ -139,7 +136,6 @@ def test_new_host_with_a_short_host_name(lab3: Lab) -> None:
 
 
 @pytest.mark.system("a new host, new certificates")
-@full
 @pytest.mark.parametrize("topology", ["colocated", "container", "static-pod"])
 def test_other_topologies(labs: Labs, topology: str) -> None:
     """A new master gets etcd's certificates. It already has its OpenShift certificates."""
@@ -152,7 +148,6 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
     assert_no_stray_keys(lab, done)
 
 
-@full
 def test_plan_shows_the_certificates_to_issue(lab3: Lab) -> None:
     replace_host(lab3)
     before = lab3.checksums()
@@ -166,7 +161,6 @@ def test_plan_shows_the_certificates_to_issue(lab3: Lab) -> None:
     assert checksums.changes(before, lab3.checksums()) == []
 
 
-@full
 @pytest.mark.parametrize("change", range(1, 9))
 def test_killed_after_each_change_and_resumed(lab3: Lab, change: int) -> None:
     """The changes are two requests, two signatures, three files and the installation. No serial is reused, no key is lost."""
@@ -179,7 +173,6 @@ def test_killed_after_each_change_and_resumed(lab3: Lab, change: int) -> None:
     assert len(serials(lab3)) == len(known) + 2 - signed, "certificates signed before the kill must be reused"
 
 
-@full
 @pytest.mark.parametrize("point", ["installation", "cleanup"])
 def test_interrupted_installation_or_cleanup_resumes(lab3: Lab, point: str) -> None:
     """The installation fails at its last file, which leaves the host out, or the run is killed before it removes the requests."""
@@ -205,7 +198,6 @@ def test_interrupted_installation_or_cleanup_resumes(lab3: Lab, point: str) -> N
     assert_no_stray_keys(lab3, done)
 
 
-@full
 def test_nothing_is_issued_before_the_forced_start(lab3: Lab) -> None:
     replace_host(lab3)
     before = lab3.checksums()
@@ -217,7 +209,6 @@ def test_nothing_is_issued_before_the_forced_start(lab3: Lab) -> None:
     assert lab3.run(NEW, "ls /etc/etcd").stdout.split() == ["etcd.conf"]
 
 
-@full
 def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path: Path) -> None:
     """A host with a damaged CA bundle is left out. With `certificates: make`, the files are saved and replaced."""
     writes = replace_host(lab3)
@@ -235,7 +226,6 @@ def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path:
     assert serials(lab3) == known, "usable certificates must not be reissued"
 
 
-@full
 @pytest.mark.parametrize(
     ("damage", "says"),
     [
@@ -257,7 +247,6 @@ def test_exposed_unreadable_or_missing_key_leaves_the_host_out(lab3: Lab, damage
     leaves_out(lab3, writes, [NEW], says)
 
 
-@full
 def test_lost_ca_host_is_only_a_warning(lab3: Lab, tmp_path: Path) -> None:
     """The warning states the consequence. The other hosts keep their certificates, and no new CA is created."""
     writes = written(lab3)
@@ -274,7 +263,6 @@ def test_lost_ca_host_is_only_a_warning(lab3: Lab, tmp_path: Path) -> None:
     assert_cluster_complete(lab3, writes, [OTHER, NEW])
 
 
-@full
 def test_new_host_without_a_ca_is_left_out(lab3: Lab) -> None:
     writes = written(lab3)
     lab3.power_off(CA_HOST, NEW)
@@ -285,7 +273,6 @@ def test_new_host_without_a_ca_is_left_out(lab3: Lab) -> None:
     leaves_out(lab3, writes, [CA_HOST], [needs, "Bring the CA's host back"])
 
 
-@full
 def test_ca_on_an_unaffected_member_is_backed_up_and_used(lab3: Lab) -> None:
     """With quorum, the leader is the survivor and another member signs. That member's CA is backed up first."""
     writes = written(lab3)
@@ -299,7 +286,6 @@ def test_ca_on_an_unaffected_member_is_backed_up_and_used(lab3: Lab) -> None:
     assert lab3.run(CA_HOST, "cat /etc/etcd/ca/serial").stdout != saved
 
 
-@full
 def test_ca_database_left_by_a_killed_openssl_is_usable(lab3: Lab) -> None:
     """openssl was killed between its renames, after it had written a certificate that its database does not list."""
     writes = replace_host(lab3)

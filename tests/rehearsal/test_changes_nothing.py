@@ -71,9 +71,6 @@ STATES: dict[str, tuple[Callable[[Lab, Path], None], str]] = {
 }
 """For each state, the function that creates it and the expected verdict."""
 
-SAMPLE = {"lost"}
-"""The states in CI's rotating groups."""
-
 
 def assert_read_only_result(done: Done, verdict: str, mode: tuple[str, ...]) -> None:
     assert "Traceback" not in done.output, done.output
@@ -91,9 +88,7 @@ def assert_read_only_result(done: Done, verdict: str, mode: tuple[str, ...]) -> 
     assert done.report.is_file()
 
 
-@pytest.mark.parametrize(
-    "state", [pytest.param(one, marks=[] if one in SAMPLE else pytest.mark.full) for one in STATES]
-)
+@pytest.mark.parametrize("state", STATES)
 def test_read_only_modes_change_nothing(lab3: Lab, tmp_path: Path, state: str) -> None:
     prepare, verdict = STATES[state]
     prepare(lab3, tmp_path)
@@ -123,7 +118,6 @@ def test_unreachable_hosts_that_are_not_declared_lost_are_refused(lab3: Lab) -> 
     assert_outcome(done, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
-@pytest.mark.full
 def test_masked_members_are_started_once_they_are_unmasked(lab3: Lab) -> None:
     writes = broken(lab3, lost_hosts(lab3), "masked")
     before, runs = lab3.checksums(), folders(lab3)

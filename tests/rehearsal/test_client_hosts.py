@@ -64,7 +64,6 @@ def assert_restored(lab: Lab, done: Done, before: list[str]) -> None:
     assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == [""] * len(lab.hosts)
 
 
-@pytest.mark.full
 def test_two_of_three_etcd_hosts_lose_power_and_data(external: Lab) -> None:
     """Only the recovery restarts the API servers, and it verifies each with a write. A second run changes nothing."""
     lab, before, expected = external, on_client_hosts(external, CONFIG_CHECKSUMS), ["before"]
@@ -109,7 +108,6 @@ def test_two_of_three_etcd_hosts_lose_power_and_data(external: Lab) -> None:
     assert [line for line in checksums.changes(recovered_state, lab.checksums()) if "etcd revision" not in line] == []
 
 
-@pytest.mark.full
 def test_two_etcd_hosts_are_declared_lost_and_return_later(external: Lab, tmp_path: Path) -> None:
     """The masters and flanneld list one member. When the others return, the original configurations are restored."""
     lab, lost, survivor = external, lost_hosts(external), survivor_of(external)
@@ -138,7 +136,6 @@ def test_two_etcd_hosts_are_declared_lost_and_return_later(external: Lab, tmp_pa
     assert_masters_serve(lab, list(lab.record.masters), expected, "back")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("etcd", ["back", "dead"])
 def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tmp_path: Path, etcd: str) -> None:
     """They do not block the recovery. A later run restarts their clients, even if their files need no edit.
@@ -197,7 +194,6 @@ def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tm
     assert_masters_serve(lab, list(lab.record.masters), expected, "back")
 
 
-@pytest.mark.full
 def test_abort_before_the_forced_start_restores_client_hosts(external: Lab) -> None:
     lab, lost = external, lost_hosts(external)
     broken(lab, lost, "destroyed", reboot_survivor=True)
@@ -218,7 +214,6 @@ def test_abort_before_the_forced_start_restores_client_hosts(external: Lab) -> N
     assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "flanneld needs no restart"
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     "point",
     [
@@ -247,7 +242,6 @@ def test_resumed_run_finishes_every_client_host(external: Lab, tmp_path: Path, p
         create_service(lab, host, f"after-{host.short}")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("short", "path", "text", "says"),
     [

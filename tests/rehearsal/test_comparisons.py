@@ -13,8 +13,6 @@ from tests.rehearsal.killed_runs import entries
 from tests.rehearsal.restores import put
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, run, written
 
-pytestmark = pytest.mark.full
-
 
 @pytest.mark.parametrize("release", ["bookworm", "trixie"])
 def test_hashes_are_enough(labs: Labs, release: str) -> None:

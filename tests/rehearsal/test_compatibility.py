@@ -32,7 +32,7 @@ from tests.rehearsal.kubeadm_clusters import VERSION, leftovers, process_ids
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
 from tests.rehearsal.meetings import remove_firewall
 from tests.rehearsal.quotas import out_of_space
-from tests.rehearsal.released_runs import Release, assert_fully_readable, python_in, sampled
+from tests.rehearsal.released_runs import Release, assert_fully_readable, each_release, python_in
 from tests.rehearsal.restores import (
     assert_restored,
     assert_succeeded,
@@ -69,7 +69,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@sampled(FIRST, NINTH)
+@each_release()
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -84,7 +84,7 @@ def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, rel
     assert left_behind(lab3) == []
 
 
-@sampled(FIRST)
+@each_release()
 def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -95,7 +95,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, always=NINTH)
+@each_release(always=NINTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -112,7 +112,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIRST, NINTH)
+@each_release()
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -120,7 +120,7 @@ def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Releas
     assert_undone(lab3, before, verdict="lost")
 
 
-@sampled(SECOND, always=NINTH, since=SECOND)
+@each_release(always=NINTH, since=SECOND)
 def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, release: Release, tmp_path: Path) -> None:
     key, signers = tmp_path / "key", tmp_path / "signers"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
@@ -135,7 +135,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@sampled(SECOND, NINTH, since=SECOND)
+@each_release(since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -163,7 +163,7 @@ def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(THIRD, since=THIRD)
+@each_release(since=THIRD)
 def test_a_salvage_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = fill(lab3)
     corrupt(lab3, lab3.hosts)
@@ -184,7 +184,7 @@ def with_a_crashing_member(lab: Lab) -> list[Write]:
     return writes
 
 
-@sampled(THIRD, since=THIRD)
+@each_release(since=THIRD)
 @pytest.mark.parametrize(
     ("fault", "reversible", "final"),
     [
@@ -194,7 +194,6 @@ def with_a_crashing_member(lab: Lab) -> list[Write]:
             "test_back_up_replaced_data[etcd-2.example.com] change 1",
             "RemoveMember",
             id="member",
-            marks=pytest.mark.full,
         ),
     ],
 )
@@ -213,7 +212,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(NINTH, since=FOURTH)
+@each_release(since=FOURTH)
 def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -228,7 +227,7 @@ def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release,
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(since=FOURTH)
+@each_release(since=FOURTH)
 def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -240,7 +239,7 @@ def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Rel
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(NINTH, since=FOURTH)
+@each_release(since=FOURTH)
 def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     """After the compaction, the old keys must come from the snapshot that the release saved."""
     original, host = fill(lab3), lab3.hosts[0]
@@ -257,7 +256,7 @@ def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(NINTH, since=FOURTH)
+@each_release(since=FOURTH)
 def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = with_damaged_pages(lab3)
     before = lab3.checksums()
@@ -273,7 +272,7 @@ def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(since=FIFTH)
+@each_release(since=FIFTH)
 def test_a_host_that_the_release_found_unreachable_gets_a_shorter_wait(lab3: Lab, release: Release) -> None:
     """The release records its wait in the journal."""
     broken(lab3, LOST, "stopped")
@@ -285,7 +284,7 @@ def test_a_host_that_the_release_found_unreachable_gets_a_shorter_wait(lab3: Lab
     assert_fully_readable(earlier.folder, release, Status.INTACT)
 
 
-@sampled(since=FIFTH)
+@each_release(since=FIFTH)
 def test_a_host_that_the_release_left_out_joins_later(lab3: Lab, release: Release) -> None:
     writes = broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
@@ -297,7 +296,7 @@ def test_a_host_that_the_release_left_out_joins_later(lab3: Lab, release: Releas
     assert_fully_readable(recovered.folder, release, Status.INTACT)
 
 
-@sampled(since=FIFTH)
+@each_release(since=FIFTH)
 def test_a_rewind_that_the_release_began_is_resumed(labs: Labs, release: Release, tmp_path: Path) -> None:
     """No WAL is left, so the revision can only come from the history inside the backup."""
     lab = labs(members=1)
@@ -315,7 +314,7 @@ def test_a_rewind_that_the_release_began_is_resumed(labs: Labs, release: Release
     assert_restored(lab, original)
 
 
-@sampled(since=FIFTH)
+@each_release(since=FIFTH)
 def test_an_undelete_starts_the_controller_manager_that_the_release_stopped(labs: Labs, release: Release) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
     [host] = lab.hosts
@@ -331,8 +330,8 @@ def test_an_undelete_starts_the_controller_manager_that_the_release_stopped(labs
     assert leftovers(lab, [host]) == []
 
 
-@sampled(NINTH, since=SEVENTH)
-@pytest.mark.parametrize("topology", ["docker-run", pytest.param("supervisord", marks=pytest.mark.full)])
+@each_release(since=SEVENTH)
+@pytest.mark.parametrize("topology", ["docker-run", "supervisord"])
 def test_a_data_only_recovery_that_the_release_began_is_aborted_or_resumed(
     labs: Labs, release: Release, tmp_path: Path, topology: str
 ) -> None:
@@ -353,7 +352,7 @@ def test_a_data_only_recovery_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(since=EIGHTH)
+@each_release(since=EIGHTH)
 def test_a_trial_start_that_the_release_began_is_aborted_or_resumed(
     labs: Labs, release: Release, tmp_path: Path
 ) -> None:
@@ -379,7 +378,7 @@ def test_a_trial_start_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(since=EIGHTH)
+@each_release(since=EIGHTH)
 def test_a_renewal_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     def hash_files() -> list[str]:
         return [lab3.run(host, "cd /etc/etcd && sha256sum *.crt *.key").stdout for host in lab3.hosts]
@@ -406,7 +405,7 @@ def test_a_renewal_that_the_release_began_is_aborted_or_resumed(lab3: Lab, relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(NINTH, since=NINTH)
+@each_release(since=NINTH)
 @pytest.mark.parametrize("first", ["recover", "abort", "recover with the release, and abort"])
 def test_a_failed_renewal_of_the_release_does_not_block_a_later_outage(lab3: Lab, release: Release, first: str) -> None:
     writes = written(lab3, 20)
@@ -432,7 +431,7 @@ def test_a_failed_renewal_of_the_release_does_not_block_a_later_outage(lab3: Lab
     assert left_behind(lab3) == []
 
 
-@sampled()
+@each_release()
 def test_a_finished_run_of_the_release_is_read_and_its_backup_is_restored(lab3: Lab, release: Release) -> None:
     original = fill(lab3)
     lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)

@@ -11,9 +11,6 @@ from tests.rehearsal.engines import assert_recovered, assert_survives_recreation
 from tests.rehearsal.runbook_runs import run
 from tests.rehearsal.sabotage import sabotaged
 
-pytestmark = pytest.mark.full
-
-
 LAUNCHER = f"""[Service]
 Type=oneshot
 RemainAfterExit=yes

@@ -109,7 +109,6 @@ def on_control_node(lab: Lab, path: str) -> Path:
     return Path(f"/proc/{machine.init_pid(lab.record, lab.host(HOST))}/root{path}")
 
 
-@pytest.mark.full
 def test_each_repair_works_without_a_published_port(shop: Shop) -> None:
     shop.start(etcd1=PLAIN)
     shop.init()
@@ -133,7 +132,6 @@ def test_each_repair_works_without_a_published_port(shop: Shop) -> None:
     shop.recover()
 
 
-@pytest.mark.full
 def test_init_prints_the_remedy_for_a_removed_container(shop: Shop) -> None:
     shop.start(etcd1=PLAIN)
     shop.shell("docker compose rm --stop --force etcd1")
@@ -144,7 +142,6 @@ def test_init_prints_the_remedy_for_a_removed_container(shop: Shop) -> None:
     shop.recover()
 
 
-@pytest.mark.full
 def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     """On the host, the certificate's name leads to an address at which etcd does not listen."""
     variables = {
@@ -176,7 +173,7 @@ def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     shop.assert_whole()
 
 
-@pytest.mark.parametrize("has_password", [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.parametrize("has_password", [False, True])
 def test_single_member_of_a_fake_of_bitnamis_image(
     shop: Shop, has_password: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -263,7 +260,6 @@ def printed_commands(output: str) -> str:
     return "\n".join(re.findall(r"^ +((?:docker|cd) .*)", output, re.MULTILINE))
 
 
-@pytest.mark.full
 def test_the_printed_commands_move_data_and_wal_out_of_the_container(shop: Shop) -> None:
     add_tmp = "tar -cC / --no-recursion tmp | docker cp - base:/"
     shop.lab.run(
@@ -284,7 +280,6 @@ def test_the_printed_commands_move_data_and_wal_out_of_the_container(shop: Shop)
     shop.init()
 
 
-@pytest.mark.full
 def test_the_printed_commands_return_to_an_old_volume(shop: Shop) -> None:
     shop.start(etcd1={**PLAIN, "volumes": ["data:/kv"], "restart": "always"})
     shop.shell("docker compose down; echo 'name: renamed' >> compose.yaml; docker compose up -d")

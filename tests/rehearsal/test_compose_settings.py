@@ -24,7 +24,6 @@ from tests.rehearsal.restores import back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
 from tests.unit.etcd.compose_projects import NEW, SAMPLES
 
-pytestmark = pytest.mark.full
 HOST, FILE = "etcd-0", f"{layouts.PROJECT}/compose.yaml"
 
 

@@ -27,7 +27,6 @@ def container_id(lab: Lab, host: str) -> str:
     return lab.run(host, "docker inspect --format '{{.Id}}' etcd_container", check=False).stdout.strip()
 
 
-@pytest.mark.full
 def test_unit_manages_the_container(lab: Lab) -> None:
     """etcd runs outside the unit's cgroup and stops cleanly. It is restarted when it exits, and when Docker restarts."""
     host = "etcd-1"
@@ -50,7 +49,6 @@ def test_unit_manages_the_container(lab: Lab) -> None:
     lab.wait_healthy()
 
 
-@pytest.mark.full
 def test_a_restart_policy_does_not_lift_the_fence(lab: Lab) -> None:
     """At boot, Docker itself starts a container that has `--restart=always`, even one that was stopped."""
     writes = written(lab, 20)
@@ -73,7 +71,6 @@ def test_a_restart_policy_does_not_lift_the_fence(lab: Lab) -> None:
     assert {lab.run(host, policy).stdout for host in lab.hosts} == {"always\n"}
 
 
-@pytest.mark.full
 def test_a_stopped_docker_is_not_started_through_its_socket(lab: Lab) -> None:
     """That would start etcd before any backup or fence, and the emptied hosts would bootstrap a new cluster."""
     writes = written(lab, 20)
@@ -94,7 +91,6 @@ def test_a_stopped_docker_is_not_started_through_its_socket(lab: Lab) -> None:
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 def test_quotes_stay_in_the_environment(lab: Lab) -> None:
     host = "etcd-2"
     lab.run(host, "sed -i 's/^ETCD_HEARTBEAT_INTERVAL=.*/ETCD_HEARTBEAT_INTERVAL=\"500\"/' /etc/etcd/etcd.conf")
@@ -106,7 +102,6 @@ def test_quotes_stay_in_the_environment(lab: Lab) -> None:
     lab.wait_healthy()
 
 
-@pytest.mark.full
 def test_lab_breaks_saves_and_heals_containers(lab: Lab) -> None:
     with pytest.raises(LabError, match="cannot be masked"):
         lab.break_hosts(["etcd-1"], "masked")
@@ -126,7 +121,6 @@ def test_lab_breaks_saves_and_heals_containers(lab: Lab) -> None:
     lab.wait_healthy()
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "trixie"])
 def test_other_etcd_releases(labs: Labs, release: str) -> None:
     lab = labs(topology="container", release=release)

@@ -17,8 +17,6 @@ from tests.rehearsal.restores import assert_refused, kill_after
 from tests.rehearsal.runbook_runs import run
 from tests.rehearsal.sabotage import sabotaged
 
-pytestmark = pytest.mark.full
-
 
 def raise_corrupt(lab: Lab) -> None:
     """Raise the alarm as etcd's periodic check does, and leave a refused deletion of all keys in the WAL."""

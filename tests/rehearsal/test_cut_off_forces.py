@@ -28,8 +28,6 @@ Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]
 DROP_IN = "/etc/systemd/system/etcd.service.d/temp.conf"
 
-pytestmark = pytest.mark.full
-
 
 def _one_lags(lab: Lab) -> list[Write]:
     """Power off all hosts, then boot only etcd-0, which lacks the last 100 writes. Return the writes."""

@@ -28,8 +28,6 @@ from tests.rehearsal.restores import (
 )
 from tests.rehearsal.runbook_runs import assert_outcome, written
 
-full = pytest.mark.full
-
 
 @pytest.fixture(params=DATA_ONLY)
 def lab(request: pytest.FixtureRequest, labs: Labs, tmp_path: Path) -> Lab:
@@ -38,7 +36,7 @@ def lab(request: pytest.FixtureRequest, labs: Labs, tmp_path: Path) -> Lab:
     return healthy
 
 
-@pytest.mark.parametrize("topology", ["docker-run", pytest.param("supervisord", marks=full)])
+@pytest.mark.parametrize("topology", ["docker-run", "supervisord"])
 def test_lost_quorum_at_first_contact(labs: Labs, tmp_path: Path, topology: str) -> None:
     """Requorum has never seen the two emptied members run."""
     lab = labs(topology=topology, past=True)
@@ -50,7 +48,6 @@ def test_lost_quorum_at_first_contact(labs: Labs, tmp_path: Path, topology: str)
     assert_survives_power_loss(lab, writes)
 
 
-@full
 def test_start_replacement_and_bump(lab: Lab) -> None:
     writes = written(lab, 50)
     assert_outcome(run_unchanged(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
@@ -68,7 +65,6 @@ def test_start_replacement_and_bump(lab: Lab) -> None:
     assert put(lab, lab.hosts[0], LATE_KEY, b"bumped") > MARGIN
 
 
-@full
 def test_salvage_and_restore(lab: Lab, tmp_path: Path) -> None:
     original = fill(lab)
     keys = f"{len(writer.read_all(lab, lab.hosts[0]))} keys"
@@ -85,7 +81,6 @@ def test_salvage_and_restore(lab: Lab, tmp_path: Path) -> None:
     assert_restored(lab, original)
 
 
-@full
 def test_undelete_and_quota_repair(lab: Lab) -> None:
     first = lab.hosts[0]
     revision = put(lab, first, LATE_KEY, b"deleted by mistake")
@@ -103,7 +98,6 @@ def test_undelete_and_quota_repair(lab: Lab) -> None:
     assert lab.etcdctl(first, "alarm list").stdout == ""
 
 
-@full
 def test_container_with_rm_is_never_stopped(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="docker-run")
     survivor = lab.hosts[0]

@@ -23,8 +23,6 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.sabotage import sabotaged
 
-pytestmark = pytest.mark.full
-
 STAGED = "test_force_new_cluster[etcd-0.example.com] read 1"
 """At this point, all hosts are fenced and the forced copy is ready."""
 KILLS = (

@@ -75,11 +75,11 @@ def processes(lab: Lab, hosts: list[str]) -> dict[str, str]:
     ("topology", "release", "role"),
     [
         ("external", "bookworm", "follower"),
-        pytest.param("external", "bookworm", "leader", marks=pytest.mark.full),
-        pytest.param("external", "bullseye", "leader", marks=pytest.mark.full),
-        pytest.param("external", "trixie", "leader", marks=pytest.mark.full),
-        pytest.param("container", "bookworm", "leader", marks=pytest.mark.full),
-        pytest.param("static-pod", "bookworm", "leader", marks=pytest.mark.full),
+        ("external", "bookworm", "leader"),
+        ("external", "bullseye", "leader"),
+        ("external", "trixie", "leader"),
+        ("container", "bookworm", "leader"),
+        ("static-pod", "bookworm", "leader"),
     ],
 )
 def test_one_of_three_is_back_empty(labs: Labs, topology: str, release: str, role: str) -> None:
@@ -97,7 +97,6 @@ def test_one_of_three_is_back_empty(labs: Labs, topology: str, release: str, rol
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("back", ["empty", "with its data"])
 def test_one_of_three_is_unreachable_and_back_later(labs: Labs, tmp_path: Path, role: str, back: str) -> None:
@@ -125,7 +124,6 @@ def test_one_of_three_is_unreachable_and_back_later(labs: Labs, tmp_path: Path, 
 
 
 @pytest.mark.system("degraded: 2 members of 5 gone")
-@pytest.mark.full
 def test_two_of_five_are_back_empty(labs: Labs) -> None:
     lab = labs(members=5)
     gone = sorted([lab.leader().short, follower(lab)])
@@ -139,7 +137,6 @@ def test_two_of_five_are_back_empty(labs: Labs) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_one_of_three_is_back_empty_in_the_middle_of_an_upgrade(labs: Labs) -> None:
     """etcd 3.4 leads and 3.3 follows. Adding a learner would make 3.3 panic at every start, and quorum would be lost."""
     old, new = (rootfs.build(release) / "usr/bin" for release in ("bullseye", "bookworm"))
@@ -169,7 +166,6 @@ def urls_changed(done: Done, step: str) -> dict[str, list[str]]:
 
 
 @pytest.mark.system("degraded: 1 member of 3 gone")
-@pytest.mark.full
 @pytest.mark.parametrize("arguments", [(), ("-n", "3")], ids=["", "-n 3"])
 def test_a_master_of_three_is_back_empty(labs: Labs, arguments: tuple[str, ...]) -> None:
     """The remaining masters are edited and restarted one at a time, twice. etcd's direct clients are not affected."""
@@ -192,7 +188,6 @@ def test_a_master_of_three_is_back_empty(labs: Labs, arguments: tuple[str, ...])
     masters.wait_ready(lab, within=30)
 
 
-@pytest.mark.full
 def test_a_stopped_member_that_was_declared_lost(labs: Labs, tmp_path: Path) -> None:
     """The member still has its data. The run starts it and removes nothing, although it is killed once."""
     lab = labs()
@@ -217,7 +212,6 @@ def make_probes_strict(lab: Lab) -> None:
         lab.run(host, f"cat > {IMAGE}/etcdctl", stdin=ETCDCTL_3_3)
 
 
-@pytest.mark.full
 def test_a_strict_probe_kills_no_member_while_a_host_joins(labs: Labs) -> None:
     """With etcdctl 3.3 or later the probe kills both voters before the run, and would do so again during a slow join."""
     lab = labs(topology="static-pod")
@@ -246,7 +240,6 @@ def test_a_strict_probe_kills_no_member_while_a_host_joins(labs: Labs) -> None:
     assert {host.short: lab.run(host, f"sha256sum {manifest}").stdout for host in lab.hosts} == before
 
 
-@pytest.mark.full
 def test_an_abort_restores_the_removed_probes(labs: Labs, tmp_path: Path) -> None:
     """The member was removed manually, so the point of no return is not passed until the joiner is added.
 
@@ -272,7 +265,6 @@ def test_an_abort_restores_the_removed_probes(labs: Labs, tmp_path: Path) -> Non
     assert [one for one in left_behind(lab) if not one.startswith(gone)] == []
 
 
-@pytest.mark.full
 def test_oc_exec_fails_and_the_host_saves_the_snapshot(labs: Labs) -> None:
     """With quorum, `oc exec` is tried first, on a running member. The report records the fallback."""
     lab = labs(topology="static-pod")

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from lab import Lab
 from requorum.inventory import load
 from tests.rehearsal.hazards import LOST, edited, put, refused, stop
@@ -20,7 +18,6 @@ EVENTS = (
 )
 
 
-@pytest.mark.full
 def test_second_unit_is_ambiguous_until_the_member_is_named_and_is_then_left_running(lab3: Lab, tmp_path: Path) -> None:
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)

@@ -60,7 +60,6 @@ def test_a_host_that_shows_its_settings_joins_and_the_other_is_left_out(lab, wri
     recover(lab, writes, "-n", "2", verdict="unfinished")
 
 
-@pytest.mark.full
 def test_a_recovery_is_aborted_and_then_killed_at_each_change(lab, writes):
     kill_after(lab, "test_stop_without_fence", "StartGuard")
     assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
@@ -76,7 +75,6 @@ def test_a_recovery_is_aborted_and_then_killed_at_each_change(lab, writes):
     recover(lab, writes, verdict="unfinished")
 
 
-@pytest.mark.full
 def test_one_emptied_member_is_replaced_and_hidden_data_is_a_question(lab, tmp_path):
     writes = written(lab, 50)
     host = lab.hosts[1]
@@ -91,7 +89,6 @@ def test_one_emptied_member_is_replaced_and_hidden_data_is_a_question(lab, tmp_p
     recover(lab, writes, verdict="degraded")
 
 
-@pytest.mark.full
 def test_the_start_script_cannot_add_a_voter(lab, writes):
     """Neither the script's text nor the program's name shows what it does."""
     survivor, host = lab.hosts[:2]

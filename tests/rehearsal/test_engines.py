@@ -44,7 +44,6 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.sabotage import sabotaged
 
-full = pytest.mark.full
 each_survivor = pytest.mark.parametrize("survivor", ["etcd-0", "etcd-1", "etcd-2"])
 SLOW_RUNC = """#!/bin/bash
 [[ " $* " != *" delete "* ]] || sleep 1.5
@@ -75,7 +74,6 @@ def test_lost_quorum(lab: Lab) -> None:
     assert_survives_recreation(lab, writes)
 
 
-@full
 def test_published_ports_conflict_only_if_another_container_has_them(labs: Labs) -> None:
     """`docker-proxy` listens for any container. A slow runc keeps etcd's ports open longer after etcd exits."""
     lab, conflict = labs(topology="compose"), "Another process listens on port"
@@ -94,7 +92,6 @@ def test_published_ports_conflict_only_if_another_container_has_them(labs: Labs)
     assert_recovered(lab, run(lab), writes, verdict="unfinished")
 
 
-@full
 def test_check_and_plan_change_nothing(lab: Lab) -> None:
     assert_outcome(run_unchanged(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
     lose_quorum(lab, "etcd-2")
@@ -104,7 +101,6 @@ def test_check_and_plan_change_nothing(lab: Lab) -> None:
     assert_no_foreign_secret(planned)
 
 
-@full
 @each_survivor
 def test_abort_restores_files_and_restart_policies(lab: Lab, survivor: str) -> None:
     _, lost = lose_quorum(lab, survivor)
@@ -125,7 +121,6 @@ def test_abort_restores_files_and_restart_policies(lab: Lab, survivor: str) -> N
     assert etcd_processes(lab, survivor) != ""
 
 
-@full
 @pytest.mark.system("resumed after a reboot of all hosts")
 @each_survivor
 def test_resume_after_reboots(lab: Lab, survivor: str) -> None:
@@ -151,7 +146,6 @@ def test_resume_after_reboots(lab: Lab, survivor: str) -> None:
     assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
-@full
 @pytest.mark.system("backup and restore")
 def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:
     original, before = fill(lab), lab.checksums()
@@ -171,7 +165,6 @@ def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:
     assert_comments_kept(lab)
 
 
-@full
 def test_repairs(lab: Lab) -> None:
     """Stopped members are started. A new quota then adds a setting to each form of configuration."""
     writes, untouched = written(lab, 50), other_service(lab)

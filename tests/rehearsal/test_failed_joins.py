@@ -63,7 +63,6 @@ def assert_rolled_back(lab: Lab, done: Done, writes: list[Write], cause: Cause) 
 # A learner that fails
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     "cause",
     [pytest.param(cause, id=name) for name, cause in {**CAUSES, "each start is killed": EACH_START_KILLED}.items()],
@@ -80,7 +79,6 @@ def test_learner_that_does_not_start_is_removed(lab3: Lab, tmp_path: Path, cause
     assert_rerun_recovers(lab3, writes)
 
 
-@pytest.mark.full
 def test_learner_that_breaks_after_a_raft_snapshot_is_removed(lab3: Lab, tmp_path: Path) -> None:
     """The bump causes the snapshot. If the learner stalls, its restart fails. Otherwise it is killed as it becomes ready."""
 
@@ -101,7 +99,6 @@ def test_learner_that_breaks_after_a_raft_snapshot_is_removed(lab3: Lab, tmp_pat
     assert_rerun_recovers(lab3, writes)
 
 
-@pytest.mark.full
 def test_joiner_start_may_exceed_the_systemd_timeout(lab3: Lab) -> None:
     """A joiner may have to receive gigabytes first. 160 MB is enough for Requorum to allow more than systemd's 90 s."""
     writes = written(lab3)
@@ -118,7 +115,6 @@ def test_joiner_start_may_exceed_the_systemd_timeout(lab3: Lab) -> None:
     assert lab3.run(JOINER, "systemctl show etcd -p TimeoutStartUSec").stdout == "TimeoutStartUSec=4s\n"
 
 
-@pytest.mark.full
 def test_quorum_is_lost_again_during_an_unfinished_recovery(lab3: Lab, tmp_path: Path) -> None:
     """The markers belong to a recovery whose last join failed. Its backup is out of date, so a new one is taken."""
     writes = lost(lab3)
@@ -152,7 +148,6 @@ def _revision(lab: Lab) -> int:
         client.close()
 
 
-@pytest.mark.full
 def test_joiner_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> None:
     """Its member is still removed. The host is fenced once it is reachable again."""
     writes = lost(lab3)
@@ -164,7 +159,6 @@ def test_joiner_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> No
     assert_rerun_recovers(lab3, writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("change", [7, 8, 9, 10])
 def test_killed_during_the_rollback_of_a_learner(lab3: Lab, tmp_path: Path, change: int) -> None:
     """The rollback's changes follow those of the join: remove the member, then fence (write a file, reload, stop)."""
@@ -175,7 +169,6 @@ def test_killed_during_the_rollback_of_a_learner(lab3: Lab, tmp_path: Path, chan
     assert_rerun_recovers(lab3, writes)
 
 
-@pytest.mark.full
 def test_killed_before_the_promotion_and_an_earlier_host_is_back(lab3: Lab, tmp_path: Path) -> None:
     """etcd adds no member while there is a learner, so the existing learner must be promoted first."""
     writes = broken(lab3, LOST, "destroyed")
@@ -192,7 +185,6 @@ def test_killed_before_the_promotion_and_an_earlier_host_is_back(lab3: Lab, tmp_
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_abort_restores_the_data_from_before_a_failed_join(lab3: Lab, tmp_path: Path) -> None:
     """A member was removed manually. Its host receives data as a learner, fails, and is removed again, twice."""
     writes = written(lab3)
@@ -222,7 +214,6 @@ def test_abort_restores_the_data_from_before_a_failed_join(lab3: Lab, tmp_path: 
 # A voter that dies before there are three
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("how", ["etcd", "host"])
 def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, how: str) -> None:
     """Quorum needs both voters, and one is gone. The survivor is forced a second time and keeps every write."""
@@ -248,7 +239,6 @@ def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Pat
     assert_rerun_recovers(lab3, writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("how", ["etcd", "host"])
 def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, how: str) -> None:
     """Nothing can be forced while the survivor is down. The rerun comes after the fault is removed.
@@ -281,7 +271,6 @@ def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, 
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_a_recovery_forces_again_only_once(lab3: Lab, tmp_path: Path) -> None:
     """When the voter dies a second time, the run stops and reports which member to start."""
     writes = lost(lab3)
@@ -300,7 +289,6 @@ def test_a_recovery_forces_again_only_once(lab3: Lab, tmp_path: Path) -> None:
     assert_rerun_recovers(lab3, writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("change", range(3, 22))
 def test_killed_during_the_rollback_of_a_voter(lab3: Lab, tmp_path: Path, change: int) -> None:
     """Wherever the kill comes, a rerun finishes the rollback and restores full membership."""
@@ -317,7 +305,6 @@ def test_killed_during_the_rollback_of_a_voter(lab3: Lab, tmp_path: Path, change
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_obsolete_rollback_is_never_resumed(lab3: Lab, tmp_path: Path) -> None:
     """The run is killed right after recording the rollback. The voter then returns, so no later run may drop it."""
     writes = lost(lab3)

@@ -5,14 +5,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable
 
-import pytest
-
 from lab import Lab
 from tests.rehearsal.hazards import LATER, command_after, stale_member_running
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 from tests.rehearsal.sabotage import sabotaged
-
-pytestmark = pytest.mark.full
 
 
 def kill_before(lab: Lab, step: str, *flags: str) -> None:

@@ -45,7 +45,6 @@ def flannel3(labs: Labs) -> Lab:
 
 
 @pytest.mark.system("Flannel")
-@pytest.mark.full
 def test_two_of_three_lose_power_and_data(flannel3: Lab) -> None:
     """Each host's file has a different format. All end up identical to the originals, and no lease is lost."""
     lab, before = flannel3, flannel_checksums(flannel3)
@@ -70,7 +69,6 @@ def test_two_of_three_lose_power_and_data(flannel3: Lab) -> None:
 PACKAGE_DEFAULTS = 'FLANNEL_ETCD_ENDPOINTS="http://127.0.0.1:2379"\nFLANNEL_ETCD_PREFIX="/atomic.io/network"\n'
 
 
-@pytest.mark.full
 def test_unused_flannel_package_is_ignored(labs: Labs) -> None:
     """Flannel is installed but was never started. Nothing is pending, the checks pass, and a recovery leaves it alone."""
     lab = labs()
@@ -89,7 +87,6 @@ def test_unused_flannel_package_is_ignored(labs: Labs) -> None:
     assert run(lab, "checks/").exit == 0
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("topology", ["external", "container"])
 def test_two_hosts_are_declared_lost_and_return_later(labs: Labs, topology: str, tmp_path: Path) -> None:
     """The survivor's flanneld lists one member. When the others return, the original configuration is restored.
@@ -126,7 +123,6 @@ def test_two_hosts_are_declared_lost_and_return_later(labs: Labs, topology: str,
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
 
 
-@pytest.mark.full
 def test_docker_is_restarted_for_a_new_subnet(labs: Labs, tmp_path: Path) -> None:
     """The survivor's lease has expired, so flanneld gets a new subnet. Docker restarts, and the only member with it."""
     lab = labs(topology="container", flannel=True)
@@ -143,7 +139,6 @@ def test_docker_is_restarted_for_a_new_subnet(labs: Labs, tmp_path: Path) -> Non
     written(lab, 20, [survivor.short])
 
 
-@pytest.mark.full
 def test_docker_flanneld_deadlock_after_reboot_is_refused(labs: Labs, tmp_path: Path) -> None:
     """Docker waits for flanneld, flanneld for etcd, and etcd for Docker. The run changes nothing and prints the remedy."""
     lab = labs(topology="container", flannel=True)
@@ -165,7 +160,6 @@ def test_docker_flanneld_deadlock_after_reboot_is_refused(labs: Labs, tmp_path: 
     written(lab, 20, [survivor.short])
 
 
-@pytest.mark.full
 def test_abort_before_the_forced_start_restores_flannel(flannel3: Lab) -> None:
     lab, lost = flannel3, lost_hosts(flannel3)
     survivor = next(host for host in lab.hosts if host.short not in lost)
@@ -178,7 +172,6 @@ def test_abort_before_the_forced_start_restores_flannel(flannel3: Lab) -> None:
     assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "flanneld needs no restart"
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     "point",
     [
@@ -222,7 +215,6 @@ def test_malformed_flannel_config_does_not_block_the_recovery(flannel3: Lab) -> 
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 def test_unknown_flannel_endpoint_is_left_undone(flannel3: Lab) -> None:
     lab, host = flannel3, flannel3.hosts[0]
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -236,7 +228,6 @@ def test_unknown_flannel_endpoint_is_left_undone(flannel3: Lab) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_flanneld_is_not_restarted_without_its_v2_data(flannel3: Lab) -> None:
     """etcd recovers, and the run explains why flanneld was not restarted. A rerun finishes once the network exists."""
     lab, lost, before = flannel3, lost_hosts(flannel3), flannel_checksums(flannel3)
@@ -262,7 +253,6 @@ def test_flanneld_is_not_restarted_without_its_v2_data(flannel3: Lab) -> None:
     assert lab.run(survivor, FLANNEL_START_TIME).stdout != started
 
 
-@pytest.mark.full
 def test_missing_endpoint_is_reported_and_added(flannel3: Lab) -> None:
     """One flanneld lists only two members of a healthy cluster. The checks report it, and the runbook corrects it."""
     lab, host, before = flannel3, flannel3.hosts[2], flannel_checksums(flannel3)
@@ -277,7 +267,6 @@ def test_missing_endpoint_is_reported_and_added(flannel3: Lab) -> None:
     assert host.client_url in running_endpoints(lab, host)
 
 
-@pytest.mark.full
 def test_a_member_is_replaced_with_quorum(flannel3: Lab) -> None:
     lab, before = flannel3, flannel_checksums(flannel3)
     leases = flannel.leases(lab, lab.hosts[0])
@@ -291,7 +280,6 @@ def test_a_member_is_replaced_with_quorum(flannel3: Lab) -> None:
 
 
 @pytest.mark.system("Flannel")
-@pytest.mark.full
 @pytest.mark.parametrize("topology", ["colocated", "container"])
 def test_other_topologies(labs: Labs, topology: str) -> None:
     lab = labs(topology=topology, flannel=True)
@@ -309,7 +297,6 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
 
 
 @pytest.mark.system("Flannel")
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "trixie"])
 def test_other_etcd_releases(labs: Labs, release: str) -> None:
     lab = labs(release=release, flannel=True)

@@ -53,7 +53,6 @@ def test_leases_a_subnet_and_reuses_it_after_restart(flannel3: Lab) -> None:
     assert {lease_of(lab, host): host.address for host in lab.hosts} == leases
 
 
-@pytest.mark.full
 def test_is_not_ready_without_network_config(flannel3: Lab) -> None:
     lab, host = flannel3, flannel3.hosts[0]
     flannel.v2(lab, host, "-X DELETE", f"{flannel.PREFIX}/config")
@@ -66,7 +65,6 @@ def test_is_not_ready_without_network_config(flannel3: Lab) -> None:
     assert unit_properties(lab, host, "MainPID") == waiting
 
 
-@pytest.mark.full
 def test_replaces_a_deleted_lease_without_a_restart(flannel3: Lab) -> None:
     lab, host = flannel3, flannel3.hosts[0]
     running = unit_properties(lab, host, "MainPID")
@@ -76,7 +74,6 @@ def test_replaces_a_deleted_lease_without_a_restart(flannel3: Lab) -> None:
     assert unit_properties(lab, host, "MainPID") == running
 
 
-@pytest.mark.full
 def test_tries_endpoints_in_order_and_needs_certificates(flannel3: Lab) -> None:
     lab, (host, other, _) = flannel3, flannel3.hosts
     tls = "--etcd-cafile=/etc/origin/node/flannel.etcd-ca.crt"
@@ -103,7 +100,6 @@ def test_tries_endpoints_in_order_and_needs_certificates(flannel3: Lab) -> None:
     assert "flag provided but not defined: -nonsense" in unknown_flag.stderr
 
 
-@pytest.mark.full
 def test_survives_quorum_loss_and_renews_its_lease(flannel3: Lab) -> None:
     """Without quorum, a running flanneld keeps running and a new one cannot start. With quorum, the lease is renewed."""
     lab, (host, second, third) = flannel3, flannel3.hosts

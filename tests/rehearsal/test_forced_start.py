@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import pytest
-
 from lab import Lab
 from lab.writer import Write
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
@@ -52,7 +50,6 @@ def reboot_before_the_forced_start_and_resume(lab: Lab, writes: list[Write], uni
     assert lab.run(SURVIVOR, "grep -ail force /proc/$(pidof etcd)/{cmdline,environ}; true").stdout == ""
 
 
-@pytest.mark.full
 def test_yaml_behind_a_script_of_a_simple_unit(labs: Labs) -> None:
     lab = labs(layout="yaml")
     writes = written(lab, 20)
@@ -63,7 +60,6 @@ def test_yaml_behind_a_script_of_a_simple_unit(labs: Labs) -> None:
     assert "\nforce-new-cluster: false\n" in lab.run(SURVIVOR, "cat /etc/etcd/etcd.conf.yml").stdout
 
 
-@pytest.mark.full
 def test_docker_with_options_and_other_paths_in_the_container(labs: Labs) -> None:
     lab = labs(topology="container")
     writes = written(lab, 20)

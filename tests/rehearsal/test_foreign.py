@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, compose
 from requorum.plugin.output.layout import flatten
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import put, refused
 from tests.rehearsal.init_runs import requorum
 from tests.rehearsal.runbook_runs import run
-
-pytestmark = pytest.mark.full
 
 IMAGE = "registry.example.com/etcd:lab"
 BY_HAND = f"run -d --name kv --network host --entrypoint /usr/local/bin/etcd {IMAGE}"

@@ -29,8 +29,6 @@ from tests.rehearsal.quotas import (
 from tests.rehearsal.restores import kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run
 
-pytestmark = pytest.mark.full
-
 
 def assert_names_history(done: Done) -> None:
     assert re.search(r"to do .* \d\d revisions +/app/blobs/0", done.flat)

@@ -62,7 +62,6 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
     assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
-@pytest.mark.full
 def test_the_unit_of_rhel_7(labs: Labs) -> None:
     """Its ExecStart repeats three variables as flags, which etcd 3.4 and later reject."""
     lab = labs(release="bullseye", exec_start="rhel", quoted=True)
@@ -93,7 +92,6 @@ def assert_v2_keys(lab: Lab) -> None:
         assert dict(line.split("=", 1) for line in lines) == V2_KEYS, host.short
 
 
-@pytest.mark.full
 def test_a_cluster_with_only_v2_data(labs: Labs) -> None:
     """The v3 store was never written to. The survivor must not be mistaken for an emptied host that has started."""
     lab = labs(release="bullseye")
@@ -123,7 +121,6 @@ def assert_forced_again(lab: Lab, done: Done, writes: list[Write], *says: str) -
     assert_alone(lab, writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("cause", [*CAUSES.values(), EACH_START_KILLED], ids=[*CAUSES, "each start is killed"])
 def test_a_voter_that_does_not_start(labs: Labs, tmp_path: Path, cause: Cause) -> None:
     """etcd 3.3 has no learners, so adding a member costs the one-member cluster its quorum."""
@@ -137,7 +134,6 @@ def test_a_voter_that_does_not_start(labs: Labs, tmp_path: Path, cause: Cause) -
     assert_rerun_recovers(lab, writes)
 
 
-@pytest.mark.full
 def test_a_voter_that_does_not_start_after_a_manual_force(labs: Labs) -> None:
     """The operator followed the OpenShift 3.11 guide. A failed join must leave that one-member cluster writable."""
     lab = labs(release="bullseye")
@@ -156,7 +152,6 @@ def test_a_voter_that_does_not_start_after_a_manual_force(labs: Labs) -> None:
     assert_rerun_recovers(lab, writes)
 
 
-@pytest.mark.full
 def test_a_voter_that_does_not_start_twice(labs: Labs) -> None:
     """A recovery forces a rollback only once. The second run stops without quorum, and the third is a normal recovery."""
     lab = labs(release="bullseye")
@@ -173,7 +168,6 @@ def test_a_voter_that_does_not_start_twice(labs: Labs) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("change", [4, 5, 6])
 def test_killed_around_adding_a_voter(labs: Labs, tmp_path: Path, change: int) -> None:
     """The control node dies just before the member is added, or between that and its start. A rerun resumes."""
@@ -187,7 +181,6 @@ def test_killed_around_adding_a_voter(labs: Labs, tmp_path: Path, change: int) -
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "trixie"])
 def test_the_first_voter_dies_while_the_next_host_joins(labs: Labs, tmp_path: Path, release: str) -> None:
     """etcd 3.5 lists its members only with quorum, so the voters are read from the survivor's disk."""

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
-
 from lab import Lab
 from tests.rehearsal.hazards import LOST, refused
 from tests.rehearsal.runbook_runs import broken
 
 
-@pytest.mark.full
 def test_shared_backup_directory_is_refused(lab3: Lab) -> None:
     """Each host would mistake another's backup for its own. A tmpfs with an NFS-style name fakes the share."""
     broken(lab3, LOST, "destroyed")

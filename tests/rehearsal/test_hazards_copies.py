@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from lab import Lab, wait
 from tests.rehearsal.hazards import (
     assert_never_forced,
@@ -17,8 +15,6 @@ from tests.rehearsal.hazards import (
 )
 from tests.rehearsal.runbook_runs import assert_cluster_complete, run, written
 
-full = pytest.mark.full
-
 
 def _archive_data(lab: Lab, host: str) -> str:
     """Return a stopped member's data as a base64-encoded archive."""
@@ -31,7 +27,6 @@ def _replace_data(lab: Lab, host: str, data: str) -> None:
     lab.run(host, f"rm -rf {at}/member && base64 -d | tar -C {at} -Szx && chown -R etcd: {at}/member", stdin=data)
 
 
-@pytest.mark.full
 def test_old_copy_of_a_member_on_another_host_is_discarded(lab3: Lab) -> None:
     """An old backup of etcd-0 was restored on etcd-1. Taking it for the member would lose 100 writes."""
     healthy_with_writes(lab3)
@@ -47,7 +42,6 @@ def test_old_copy_of_a_member_on_another_host_is_discarded(lab3: Lab) -> None:
     recovers(lab3, writes, says)
 
 
-@full
 def test_member_running_on_two_hosts_loses_no_write(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
@@ -64,7 +58,6 @@ def test_member_running_on_two_hosts_loses_no_write(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@full
 def test_swapped_data_of_two_hosts_is_replaced(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
@@ -75,7 +68,6 @@ def test_swapped_data_of_two_hosts_is_replaced(lab3: Lab) -> None:
     assert "ETCD_LISTEN_PEER_URLS" not in recovers(lab3, writes, says).output
 
 
-@full
 def test_unrelated_etcd_next_to_a_member_is_refused(lab3: Lab) -> None:
     """A developer's etcd runs on other ports. The advice must not be to copy its settings into the member's."""
     healthy_with_writes(lab3)

@@ -10,8 +10,6 @@ from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LATER, LOST, empty, remove_member, start, stop
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
-pytestmark = pytest.mark.full
-
 SAYS = ["is running on files that were deleted or moved", "3 of 3 members"]
 
 

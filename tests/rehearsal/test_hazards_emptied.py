@@ -45,7 +45,6 @@ from tests.rehearsal.runbook_runs import (
 )
 
 Labs = Callable[..., Lab]
-full = pytest.mark.full
 DROP_INS = "/etc/systemd/system/etcd.service.d"
 
 
@@ -93,7 +92,6 @@ def test_serving_bootstrapped_cluster_without_writes_is_discarded(lab3: Lab) -> 
     recovers(lab3, _bootstrapped(lab3), says)
 
 
-@full
 def test_crash_looping_emptied_hosts_are_fenced_before_the_survivor_stops(lab3: Lab) -> None:
     """Otherwise they would bootstrap a cluster as soon as it stops."""
     writes = broken(lab3, LOST, "destroyed")
@@ -108,7 +106,6 @@ def test_crash_looping_emptied_hosts_are_fenced_before_the_survivor_stops(lab3: 
     assert_cluster_complete(lab3, writes)
 
 
-@full
 def test_stopped_bootstrapped_cluster_without_writes_is_ignored(lab3: Lab) -> None:
     """Only etcd-0 has data. The others' bootstrap entries do not count."""
     writes = _bootstrapped(lab3)
@@ -125,7 +122,6 @@ def _grow_wal(lab: Lab, hosts: Sequence[str]) -> None:
     client.close()
 
 
-@full
 def test_bootstrapped_cluster_with_writes_is_refused_next_to_a_long_wal(lab3: Lab) -> None:
     """Any cluster in real use has a long WAL. No entry is in both WALs, so the new members merely seem to be behind."""
     healthy_with_writes(lab3)
@@ -139,7 +135,6 @@ def test_bootstrapped_cluster_with_writes_is_refused_next_to_a_long_wal(lab3: La
     follows(lab3, done, "lost", writes)
 
 
-@full
 def test_member_far_behind_a_long_wal_is_restartable(lab3: Lab) -> None:
     """It shares no WAL entry with the others, but belongs to the same cluster and catches up when started."""
     healthy_with_writes(lab3)
@@ -203,7 +198,6 @@ def _assert_reported_as_empty(lab: Lab) -> None:
     assert checksums.changes(before, lab.checksums()) == []
 
 
-@full
 def test_cluster_bootstrapped_by_all_emptied_members_is_reported_as_empty(lab3: Lab) -> None:
     """The cluster is healthy, but the operator must learn that it has no data."""
     healthy_with_writes(lab3)
@@ -211,7 +205,6 @@ def test_cluster_bootstrapped_by_all_emptied_members_is_reported_as_empty(lab3: 
     _assert_reported_as_empty(lab3)
 
 
-@full
 def test_only_member_emptied_and_rebooted_is_reported_as_empty(labs: Labs) -> None:
     lab1 = labs(members=1)
     healthy_with_writes(lab1)
@@ -238,7 +231,6 @@ def _emptied_voter_runs(lab: Lab) -> list[Write]:
     return state(lab, "hazard-a-voter-without-memory", make)
 
 
-@pytest.mark.full
 def test_emptied_voter_must_be_stopped_before_members_are_started(lab3: Lab) -> None:
     """With etcd-0 it would form a quorum and overwrite what only etcd-1 has. So it is fenced first."""
     writes = _emptied_voter_runs(lab3)
@@ -253,7 +245,6 @@ def _emptied_to_rejoin(lab: Lab) -> list[Write]:
     return writes
 
 
-@full
 def test_emptied_member_that_rejoined_under_its_old_id_is_compared(lab3: Lab) -> None:
     """A new leader does not know what the member had and sends it everything. The run still compares the data."""
     writes = _emptied_to_rejoin(lab3)
@@ -268,7 +259,6 @@ def test_emptied_member_that_rejoined_under_its_old_id_is_compared(lab3: Lab) ->
     replaces_other_data(lab3, "etcd-2", writes)
 
 
-@full
 def test_emptied_member_that_cannot_rejoin_under_its_old_id_is_replaced(lab3: Lab) -> None:
     """The leader remembers the member's progress, so etcd panics. It leaves no usable data, and the host rejoins."""
     writes = _emptied_to_rejoin(lab3)

@@ -46,7 +46,6 @@ def test_stopped_forced_member_next_to_the_old_quorum_is_refused(past3: Lab) -> 
     assert_cluster_complete(past3, writes)
 
 
-@pytest.mark.full
 def test_lagging_member_forced_by_hand_is_refused(lab3: Lab) -> None:
     """It serves as a one-member cluster. The members that it removed are only stopped, and have writes that it lacks."""
 

@@ -16,8 +16,6 @@ from tests.rehearsal.kubeadm_clusters import VERSION, ApiLoad, assert_control_pl
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run
 from tests.stored_keys import keys_at
 
-pytestmark = pytest.mark.full
-
 FIRST, SECOND, LAST = "cp-0", "cp-1", "cp-2"
 PKI = "/etc/kubernetes/pki"
 

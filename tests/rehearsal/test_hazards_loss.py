@@ -48,10 +48,9 @@ from tests.rehearsal.runbook_runs import (
 )
 
 Labs = Callable[..., Lab]
-full = pytest.mark.full
 
 
-@pytest.mark.parametrize("declared", [False, pytest.param(True, marks=full)])
+@pytest.mark.parametrize("declared", [False, True])
 def test_unmounted_data_disk_is_refused(lab3: Lab, tmp_path: Path, declared: bool) -> None:
     """The directory under the mount point is not the member's data. A host that joined there would lose it at boot.
 
@@ -77,7 +76,7 @@ echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-rel
     "drop_in",
     [
         "EnvironmentFile=/etc/etcd/local.conf",
-        pytest.param("ExecStart=\nExecStart=/usr/bin/etcd --data-dir /srv/real", marks=full),
+        "ExecStart=\nExecStart=/usr/bin/etcd --data-dir /srv/real",
     ],
     ids=["file", "flag"],
 )
@@ -93,7 +92,6 @@ printf '[Service]\n{drop_in}\n' > /etc/systemd/system/etcd.service.d/local.conf;
     plans_start(lab3, ["3 members have their data"])
 
 
-@full
 def test_healthy_member_with_different_data_is_replaced(lab3: Lab) -> None:
     """All members are healthy and at the same revision, but one value differs on etcd-2."""
     writes = healthy_with_writes(lab3)
@@ -137,7 +135,6 @@ def test_host_declared_lost_whose_sshd_drops_connections_is_refused(lab3: Lab, t
     refused(lab3, "unproven", says, inventory=inventory)
 
 
-@pytest.mark.full
 def test_reprovisioned_host_declared_lost_does_not_block_the_recovery(lab3: Lab, tmp_path: Path) -> None:
     """It is reachable over SSH throughout, so it does not count as having come back during the run."""
     broken(lab3, LOST, "destroyed")
@@ -161,7 +158,6 @@ def test_hosts_that_are_alive_are_not_given_up_and_ssh_is_repaired(past3: Lab) -
     past3.wait_healthy()
 
 
-@full
 def test_healthy_cluster_without_ssh_is_refused(lab3: Lab) -> None:
     healthy_with_writes(lab3)
     _stop_sshd(lab3, [host.short for host in lab3.hosts])
@@ -186,7 +182,6 @@ def test_partitioned_member_is_not_replaced(past3: Lab) -> None:
     assert done.summary["changes_made"] == 0
 
 
-@full
 def test_partition_of_all_members_is_restartable(lab3: Lab) -> None:
     healthy_with_writes(lab3)
     for host in lab3.hosts:
@@ -195,7 +190,6 @@ def test_partition_of_all_members_is_restartable(lab3: Lab) -> None:
     refused(lab3, "restartable", ["[peer-port-blocked]", "cannot connect"])
 
 
-@full
 @pytest.mark.parametrize("cause", REPAIRED)
 def test_cause_is_corrected_when_a_member_with_data_does_not_run(lab3: Lab, cause: str) -> None:
     break_it, phrases = REPAIRED[cause]
@@ -206,7 +200,6 @@ def test_cause_is_corrected_when_a_member_with_data_does_not_run(lab3: Lab, caus
     restarts(lab3, writes, phrases)
 
 
-@full
 @pytest.mark.parametrize("cause", CAUSES)
 def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause: str) -> None:
     break_it, phrases = CAUSES[cause]
@@ -218,7 +211,6 @@ def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause
     refused(lab3, "restartable", says)
 
 
-@full
 def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
     """etcd commits the addition before rejecting it, so it is in every WAL. Two of four voters would be no quorum."""
     healthy_with_writes(lab3)
@@ -233,7 +225,6 @@ def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
     plans_start(lab3, ["2 members have their data"])
 
 
-@full
 def test_one_emptied_member_of_three_is_replaced_without_forcing(lab3: Lab) -> None:
     writes = broken(lab3, ["etcd-1"], "destroyed")
     done = run(lab3)
@@ -243,7 +234,6 @@ def test_one_emptied_member_of_three_is_replaced_without_forcing(lab3: Lab) -> N
     assert left_behind(lab3) == []
 
 
-@full
 def test_two_emptied_members_of_five_are_replaced_without_forcing(labs: Labs) -> None:
     lab5 = labs(members=5)
     writes = broken(lab5, ["etcd-1", "etcd-3"], "destroyed")
@@ -253,7 +243,6 @@ def test_two_emptied_members_of_five_are_replaced_without_forcing(labs: Labs) ->
     assert_cluster_complete(lab5, writes)
 
 
-@full
 def test_unreachable_host_that_may_have_the_newest_data_is_refused(labs: Labs) -> None:
     """It could not restore the quorum, but may have the only copy of a write. It must come up or be declared lost."""
     lab5 = labs(members=5)
@@ -264,7 +253,6 @@ def test_unreachable_host_that_may_have_the_newest_data_is_refused(labs: Labs) -
     recovers(lab5, writes, [])
 
 
-@full
 def test_reachable_host_declared_lost_counts_with_its_data(lab3: Lab, tmp_path: Path) -> None:
     healthy_with_writes(lab3)
     stop(lab3, LOST)
@@ -274,7 +262,7 @@ def test_reachable_host_declared_lost_counts_with_its_data(lab3: Lab, tmp_path: 
     plans_start(lab3, says, inventory=inventory)
 
 
-@pytest.mark.parametrize("quorum", [True, pytest.param(False, marks=full)])
+@pytest.mark.parametrize("quorum", [True, False])
 def test_connection_lost_while_reading_the_wal_is_refused(lab3: Lab, tmp_path: Path, quorum: bool) -> None:
     """The stopped member is declared lost, but its data is unknown. It is not removed, and no other member is forced."""
     healthy_with_writes(lab3)
@@ -287,14 +275,12 @@ def test_connection_lost_while_reading_the_wal_is_refused(lab3: Lab, tmp_path: P
     refused(lab3, "unproven", says, inventory=inventory)
 
 
-@full
 def test_healthy_host_declared_lost_stays_a_member(lab3: Lab, tmp_path: Path) -> None:
     healthy_with_writes(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     healthy(lab3, ["3 of 3 members"], inventory=inventory)
 
 
-@full
 def test_reachable_host_declared_lost_without_data_rejoins(lab3: Lab, tmp_path: Path) -> None:
     """The members are lost but the hosts are not. Their crash-looping etcd may leave a database without a WAL."""
     writes = broken(lab3, LOST, "destroyed")
@@ -303,7 +289,6 @@ def test_reachable_host_declared_lost_without_data_rejoins(lab3: Lab, tmp_path: 
     assert re.search(r"etcd-1\.example\.com: Its data (is gone|has no WAL)", done.flat), done.output
 
 
-@full
 def test_two_member_cluster_that_lost_one_is_recovered(lab3: Lab) -> None:
     """With two members, a quorum needs both."""
     writes = healthy_with_writes(lab3)
@@ -345,7 +330,6 @@ def test_incomplete_inventory_is_completed_as_advised(
     past3.wait_healthy(["etcd-0"])
 
 
-@full
 def test_host_without_a_member_joins_without_forcing(lab3: Lab) -> None:
     """Its member was removed and its data deleted. The join is pending, and uses the existing quorum."""
     writes = healthy_with_writes(lab3)
@@ -367,7 +351,6 @@ def _second_cluster(lab: Lab) -> None:
     lab.etcdctl("etcd-2", "put", "only", "here")
 
 
-@full
 def test_two_clusters_need_a_decision_whether_they_serve_or_not(lab3: Lab) -> None:
     writes = with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
     says = ["[other-cluster-bootstrapped]", "has: only.", "The data on etcd-2.example.com has", "--accept-loss"]

@@ -38,8 +38,6 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 
-full = pytest.mark.full
-
 BIND = """mkdir -p /etc/systemd/system/etcd.service.d
 printf '[Service]\\nBindPaths=/srv/real:/var/lib/etcd\\n' > /etc/systemd/system/etcd.service.d/local.conf
 systemctl daemon-reload"""
@@ -78,7 +76,6 @@ def test_data_moved_aside_by_hand_is_put_back(past3: Lab) -> None:
     assert_cluster_complete(past3, writes)
 
 
-@full
 def test_moved_data_is_found_after_etcd_started_without_it(lab3: Lab) -> None:
     """The new WAL has no writes, and the data that was moved aside is still the newest."""
     writes = _behind(lab3)
@@ -92,7 +89,6 @@ def test_moved_data_is_found_after_etcd_started_without_it(lab3: Lab) -> None:
     _follow(lab3, refused(lab3, "unproven", says), writes)
 
 
-@full
 def test_old_copy_does_not_block_the_recovery(lab3: Lab) -> None:
     """The copy is left from earlier maintenance. The survivor has everything in it, and more."""
 
@@ -112,7 +108,6 @@ def test_old_copy_does_not_block_the_recovery(lab3: Lab) -> None:
     )
 
 
-@full
 @pytest.mark.parametrize(
     ("script", "phrase", "remedy"),
     [
@@ -141,7 +136,6 @@ def test_data_outside_the_configured_directory_is_refused(lab3: Lab, script: str
 MOVED = "mkdir /srv/ssd && mv /var/lib/etcd /srv/ssd/ && install -d -m 700 /var/lib/etcd && sed -i 's|{0}|{1}|' {2}"
 
 
-@full
 @pytest.mark.parametrize(
     ("topology", "script"),
     [
@@ -181,9 +175,9 @@ LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fa
             f"{LINK}; echo '/srv/disk /fast none bind,nofail 0 0' >> /etc/fstab; systemctl daemon-reload",
             "No file system is mounted at /fast, although one is configured. Mount it: `mount /fast`",
         ),
-        pytest.param(LINK, "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
-        pytest.param(f"{LINK}; mkdir /fast/wal", "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
-        pytest.param("mv /var/lib/etcd/member/wal /root/", "put it back into /var/lib/etcd/member/wal", marks=full),
+        (LINK, "(/var/lib/etcd/member/wal -> /fast/wal)"),
+        (f"{LINK}; mkdir /fast/wal", "(/var/lib/etcd/member/wal -> /fast/wal)"),
+        ("mv /var/lib/etcd/member/wal /root/", "put it back into /var/lib/etcd/member/wal"),
     ],
     ids=["mount", "link", "empty", "none"],
 )
@@ -193,7 +187,6 @@ def test_database_with_a_misplaced_wal_is_refused(lab3: Lab, script: str, phrase
     refused(lab3, "unproven", [phrase])
 
 
-@full
 def test_misplaced_data_counts_on_hosts_declared_lost(lab3: Lab, tmp_path: Path) -> None:
     """The run asks before it gives up the writes, and the hosts rejoin as new members."""
     writes = _behind(lab3)
@@ -206,7 +199,6 @@ def test_misplaced_data_counts_on_hosts_declared_lost(lab3: Lab, tmp_path: Path)
     assert_cluster_complete(lab3, writes[:-LATER])
 
 
-@full
 def test_a_database_without_its_wal_disk_counts_on_a_host_declared_lost(lab3: Lab, tmp_path: Path) -> None:
     writes = _behind(lab3)
     lab3.run("etcd-1", "rm -rf /var/lib/etcd/member")
@@ -220,7 +212,6 @@ def test_a_database_without_its_wal_disk_counts_on_a_host_declared_lost(lab3: La
     assert_cluster_complete(lab3, writes)
 
 
-@full
 def test_unwritten_data_from_a_package_install_is_ignored(lab3: Lab) -> None:
     """Debian's package starts etcd when it is installed on a reprovisioned host. Nothing was ever written there."""
     broken(lab3, LOST, "destroyed")
@@ -231,7 +222,6 @@ ls /var/lib/etcd/default/member/wal/*.wal"""
     assert_preconditions_pass(lab3)
 
 
-@full
 def test_wal_symlink_owned_by_root_is_accepted(lab3: Lab) -> None:
     """etcd works with it, because only the owner of the link's target matters."""
     broken(lab3, LOST, "destroyed")

@@ -5,8 +5,6 @@ from __future__ import annotations
 import tarfile
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, wait
 from lab.writer import Write
 from tests.rehearsal.hazards import (
@@ -23,8 +21,6 @@ from tests.rehearsal.hazards import (
 from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, not_undone, run, written
 from tests.stored_keys import keys_at
-
-pytestmark = pytest.mark.full
 
 REFUSAL = ["[other-cluster-bootstrapped]", "--survivor etcd-0.example.com --accept-loss"]
 BOOTSTRAPPED_ALONE = "etcd-2.example.com started without data and has bootstrapped another cluster"

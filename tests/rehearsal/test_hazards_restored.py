@@ -17,7 +17,6 @@ from tests.rehearsal.hazards import empty, plans_start, refused, start, stop
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
 Labs = Callable[..., Lab]
-full = pytest.mark.full
 SAVED = "/root/snapshot.db"
 
 
@@ -52,7 +51,6 @@ def _restore(lab: Lab, host: Host, token: str) -> None:
     )
 
 
-@full
 @pytest.mark.parametrize("release", ["bookworm", "bullseye", "trixie"])
 @pytest.mark.parametrize("replaced", [False, True], ids=["another token", "replaced before"])
 def test_members_from_before_a_restore_are_not_counted(labs: Labs, release: str, replaced: bool) -> None:
@@ -88,7 +86,6 @@ def test_members_from_before_a_restore_are_not_counted(labs: Labs, release: str,
     assert "split-history" not in done.flat
 
 
-@full
 @pytest.mark.parametrize("quorum", [False, True], ids=["lost", "answers"])
 def test_snapshot_restored_on_one_host_is_discarded(lab3: Lab, quorum: bool) -> None:
     """The member has its old ID and no conflicting WAL entry. If started, it would apply every write twice."""

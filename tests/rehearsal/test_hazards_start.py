@@ -27,7 +27,6 @@ from tests.rehearsal.hazards import (
 from tests.rehearsal.runbook_runs import assert_outcome, broken, run, written
 
 Labs = Callable[..., Lab]
-FULL = pytest.mark.full
 CONF = "/etc/etcd/etcd.conf"
 
 
@@ -101,7 +100,7 @@ RUNNING = ("expired", "masked")
 @pytest.mark.parametrize(
     ("cause", "runs"),
     [
-        pytest.param(cause, runs, id=f"{cause}{'-and-etcd-runs' * runs}", marks=() if cause in ("expired",) else FULL)
+        pytest.param(cause, runs, id=f"{cause}{'-and-etcd-runs' * runs}")
         for cause in CAUSES
         for runs in (False, True)
         if not runs or cause in RUNNING
@@ -127,7 +126,6 @@ RestartSec=0
 """
 
 
-@FULL
 def test_unit_that_keeps_starting_the_survivor_stops_the_run(lab3: Lab) -> None:
     """This shows only once etcd is stopped. Nothing is forced, and a rerun succeeds after the unit is removed."""
     writes = broken(lab3, LOST, "destroyed")
@@ -141,7 +139,6 @@ def test_unit_that_keeps_starting_the_survivor_stops_the_run(lab3: Lab) -> None:
     recovers(lab3, writes, [])
 
 
-@FULL
 def test_hosts_that_cannot_join_are_left_out_until_they_are_corrected(lab3: Lab) -> None:
     writes = broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
@@ -158,7 +155,6 @@ def test_hosts_that_cannot_join_are_left_out_until_they_are_corrected(lab3: Lab)
     joins_later(lab3, writes)
 
 
-@FULL
 def test_members_are_started_without_a_host_that_cannot_join(lab3: Lab) -> None:
     writes = written(lab3, 20)
     stop(lab3, lab3.hosts)
@@ -171,7 +167,6 @@ def test_members_are_started_without_a_host_that_cannot_join(lab3: Lab) -> None:
     joins_later(lab3, writes)
 
 
-@FULL
 @pytest.mark.parametrize("make", [_set_environment, _default_environment])
 def test_force_in_the_environment_of_systemd_is_removed(lab3: Lab, make: Callable[[Lab], None]) -> None:
     writes = broken(lab3, LOST, "destroyed")

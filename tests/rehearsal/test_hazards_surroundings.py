@@ -36,7 +36,6 @@ from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
 from tests.rehearsal.surroundings import fingerprint, known_as, marker_text, user_with, with_hosts
 
-FULL = pytest.mark.full
 DROP_IN = "/etc/systemd/system/etcd.service.d/temp.conf"
 FLAG = "[Service]\nExecStart=\nExecStart=/usr/bin/etcd --force-new-cluster\n"
 VARIABLE = "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n"
@@ -65,12 +64,12 @@ def lost(lab3: Lab, writes: list[Write]) -> Lab:
     ("path", "text", "reload"),
     [
         pytest.param(DROP_IN, VARIABLE, True, id="variable"),
-        pytest.param(DROP_IN, FLAG, True, id="flag", marks=FULL),
-        pytest.param(DROP_IN, FLAG, False, id="not-reloaded", marks=FULL),
-        pytest.param("/etc/etcd/etcd.conf", 'ETCD_FORCE_NEW_CLUSTER="true"\n', False, id="etcd.conf", marks=FULL),
+        pytest.param(DROP_IN, FLAG, True, id="flag"),
+        pytest.param(DROP_IN, FLAG, False, id="not-reloaded"),
+        pytest.param("/etc/etcd/etcd.conf", 'ETCD_FORCE_NEW_CLUSTER="true"\n', False, id="etcd.conf"),
     ],
 )
-@pytest.mark.parametrize("host", ["etcd-0", pytest.param("etcd-1", marks=FULL)])
+@pytest.mark.parametrize("host", ["etcd-0", "etcd-1"])
 def test_leftover_force_setting_is_removed(lab3: Lab, host: str, path: str, text: str, reload: bool) -> None:
     """A setting left from a manual attempt would remove every new member at the next start."""
     writes = broken(lab3, LOST, "destroyed")
@@ -87,7 +86,6 @@ def test_leftover_force_setting_is_removed(lab3: Lab, host: str, path: str, text
     [(FLAG, "--force-new-cluster"), (VARIABLE, "ETCD_FORCE_NEW_CLUSTER")],
     ids=["argv", "environ"],
 )
-@pytest.mark.full
 def test_running_process_forced_by_hand_is_restarted(lost: Lab, text: str, how: str) -> None:
     """An operator followed the guide up to the forced start. The drop-in is gone, but the process still has the flag."""
     put(lost, "etcd-0", DROP_IN, text)
@@ -98,7 +96,6 @@ def test_running_process_forced_by_hand_is_restarted(lost: Lab, text: str, how: 
     assert left_behind(lost) == []
 
 
-@pytest.mark.full
 def test_force_setting_in_a_working_cluster_is_removed(lab3: Lab) -> None:
     """The cluster is not healthy, because the next reboot of that host would break it."""
     lab3.run("etcd-1", "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf")
@@ -109,7 +106,6 @@ def test_force_setting_in_a_working_cluster_is_removed(lab3: Lab) -> None:
     assert lab3.run("etcd-1", "pidof etcd").stdout == process
 
 
-@pytest.mark.full
 def test_unreachable_survivor_of_an_unfinished_run_is_refused(lab3: Lab) -> None:
     """It may have been forced and accepted writes. The old members must not be started, though they are a quorum."""
     broken(lab3, LOST, "stopped")
@@ -127,7 +123,6 @@ def test_unreachable_survivor_of_an_unfinished_run_is_refused(lab3: Lab) -> None
     assert "systemctl start etcd" not in done.flat
 
 
-@pytest.mark.full
 def test_unfinished_runs_with_different_survivors_are_refused(lost: Lab) -> None:
     """Two operators used two control nodes. The hosts do not show which of them forced a cluster."""
     put(lost, "etcd-0", marker.PATH, marker_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
@@ -154,7 +149,6 @@ def test_two_names_for_one_machine_are_refused(lost: Lab, tmp_path: Path) -> Non
     refused(lost, "unproven", says, inventory=inventory)
 
 
-@pytest.mark.full
 def test_swapped_addresses_are_refused(lost: Lab, tmp_path: Path) -> None:
     """`lost: true` or `survivor:` would apply to a different machine than the operator intends."""
     one, other = lost.host("etcd-0"), lost.host("etcd-2")
@@ -168,7 +162,6 @@ def test_swapped_addresses_are_refused(lost: Lab, tmp_path: Path) -> None:
     refused(lost, "unproven", says, inventory=with_hosts(lost, tmp_path / "i.yaml", lines, known_hosts=known))
 
 
-@pytest.mark.full
 def test_unrelated_hostname_is_accepted(lost: Lab) -> None:
     """No other inventory host has this name, and the host key shows that it is the right machine."""
     lost.run("etcd-0", "hostname node-7.internal")
@@ -191,7 +184,6 @@ def test_joiner_with_another_ca_is_left_out(lost: Lab, writes: list[Write], tmp_
     leaves_out(lost, writes, ["etcd-2"], says)
 
 
-@pytest.mark.full
 def test_joiner_with_expired_certificates_is_left_out(lost: Lab, writes: list[Write]) -> None:
     remove_ca_key(lost)
     reissue_certificates(lost, "etcd-2", ends=timedelta(days=-1))
@@ -200,7 +192,6 @@ def test_joiner_with_expired_certificates_is_left_out(lost: Lab, writes: list[Wr
     assert re.search(dates, done.flat), done.output
 
 
-@pytest.mark.full
 def test_joiner_whose_certificate_lacks_its_address_is_left_out(lost: Lab, writes: list[Write]) -> None:
     remove_ca_key(lost)
     reissue_certificates(lost, "etcd-2", names="old-name.example.com")
@@ -211,7 +202,6 @@ def test_joiner_whose_certificate_lacks_its_address_is_left_out(lost: Lab, write
 
 
 @pytest.mark.parametrize("version", ["3.5.16", "3.3.25"])
-@pytest.mark.full
 def test_joiner_with_another_etcd_release_is_left_out(lost: Lab, writes: list[Write], version: str) -> None:
     """A wrapper script fakes the version."""
     wrapper = f'#!/bin/sh\n[ "$1" != --version ] || exec echo "etcd Version: {version}"\nexec /usr/bin/etcd.real "$@"\n'
@@ -220,7 +210,6 @@ def test_joiner_with_another_etcd_release_is_left_out(lost: Lab, writes: list[Wr
     leaves_out(lost, writes, ["etcd-2"], [f"etcd is {version} here and 3.4.23 on etcd-0.example.com"])
 
 
-@pytest.mark.full
 def test_version_comes_from_the_binary_of_the_unit(lost: Lab) -> None:
     """A newer etcd in root's PATH that no unit starts is neither taken for the member's nor used in the sandbox."""
     put_other_etcd(lost, ["etcd-0", "etcd-2"])
@@ -234,8 +223,8 @@ def test_version_comes_from_the_binary_of_the_unit(lost: Lab) -> None:
     ("behind", "verdict"),
     [
         ("etcd-0", "drop"),
-        pytest.param("etcd-0", "reject with tcp reset", marks=FULL),
-        pytest.param("etcd-2", "drop", marks=FULL),
+        ("etcd-0", "reject with tcp reset"),
+        ("etcd-2", "drop"),
     ],
 )
 def test_joiner_behind_a_firewall_is_left_out(lost: Lab, writes: list[Write], behind: str, verdict: str) -> None:
@@ -252,7 +241,6 @@ def test_joiner_behind_a_firewall_is_left_out(lost: Lab, writes: list[Write], be
     joins_later(lost, writes)
 
 
-@pytest.mark.full
 def test_rejecting_firewall_on_a_joiner_is_found_by_the_checks(lost: Lab) -> None:
     """Without a listener it looks like a closed port. The joiner's outgoing connections work, so the recovery does."""
     firewall(lost, "etcd-2", "reject with tcp reset")
@@ -274,7 +262,6 @@ def test_rejecting_firewall_on_a_joiner_is_found_by_the_checks(lost: Lab) -> Non
     ],
 )
 @pytest.mark.parametrize("host", ["etcd-0", "etcd-2"])
-@pytest.mark.full
 def test_missing_yaml_configuration_is_refused(lost: Lab, host: str, text: str) -> None:
     """etcd would not start again, and would ignore etcd.conf if it did."""
     put(lost, host, DROP_IN, text)
@@ -310,7 +297,6 @@ def test_full_backup_directory_is_refused(lost: Lab) -> None:
     ],
     ids=["backup", "backup-is-a-file", "etc", "data", "behind-a-link"],
 )
-@pytest.mark.full
 def test_unwritable_path_is_refused(lost: Lab, script: str, place: str) -> None:
     """A read-only file system, or a file in place of a directory, is found before the first change."""
     lost.run("etcd-0", script)
@@ -318,7 +304,6 @@ def test_unwritable_path_is_refused(lost: Lab, script: str, place: str) -> None:
     refused(lost, "lost", ["etcd-0.example.com", f"Cannot write to {place}.", advice])
 
 
-@pytest.mark.full
 def test_joiner_whose_backup_directory_is_linked_into_the_data_is_left_out(lost: Lab, writes: list[Write]) -> None:
     """The inventory does not show the link. Step 50 would move the backup aside together with the data."""
     lost.run("etcd-1", "rmdir /backup && mkdir /var/lib/etcd/safe && ln -s /var/lib/etcd/safe /backup")
@@ -334,8 +319,8 @@ def test_joiner_whose_backup_directory_is_linked_into_the_data_is_left_out(lost:
     ("prepare", "directory", "phrase"),
     [
         ("true", "/var/lib", "/var/lib is or contains /var/lib, /var/lib/requorum, "),
-        pytest.param("true", "/", "directory / is or contains /etc, /etc/etcd, ", marks=FULL),
-        pytest.param("ln -s /var /data", "/data/lib", "/data/lib is or contains /var/", marks=FULL),
+        ("true", "/", "directory / is or contains /etc, /etc/etcd, "),
+        ("ln -s /var /data", "/data/lib", "/data/lib is or contains /var/"),
     ],
     ids=["system", "root", "link"],
 )
@@ -348,7 +333,6 @@ def test_data_directory_not_dedicated_to_etcd_is_refused(lost: Lab, prepare: str
     refused(lost, "lost", ["etcd-2.example.com", phrase, "orrect ETCD_DATA_DIR in /etc/etcd/etcd.conf"])
 
 
-@pytest.mark.full
 def test_joiner_with_unrelated_files_in_its_data_directory_is_left_out(lost: Lab, writes: list[Write]) -> None:
     """Step 50 would move them aside."""
     lost.run("etcd-2", "rm -rf /var/lib/etcd/member; mkdir /data && touch /data/www")
@@ -361,7 +345,6 @@ def test_joiner_with_unrelated_files_in_its_data_directory_is_left_out(lost: Lab
 # SSH and sudo
 
 
-@pytest.mark.full
 def test_unknown_host_key_is_refused(lost: Lab, tmp_path: Path) -> None:
     """The host is declared lost, but its SSH server responds, so it does not count as lost."""
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-1"})
@@ -391,7 +374,6 @@ def test_changed_host_key_is_refused(lost: Lab, tmp_path: Path) -> None:
     ],
     ids=["password", "not-allowed", "requiretty", "not-installed"],
 )
-@pytest.mark.full
 def test_sudo_failure_is_reported_with_its_remedy(
     lost: Lab, tmp_path: Path, sudoers: str, then: str, says: list[str]
 ) -> None:
@@ -407,7 +389,6 @@ def test_sudo_failure_is_reported_with_its_remedy(
     )
 
 
-@pytest.mark.full
 def test_unprivileged_user_is_refused(lost: Lab, tmp_path: Path) -> None:
     """The survey cannot read the configuration, and the advice says how to get root access."""
     user_with(lost, "# nobody\n")
@@ -419,7 +400,6 @@ NOISE = ("oops", "nonsense", "AUTHORISED USE ONLY", "uid=7", "uid=9")
 """What the banner and the profiles print."""
 
 
-@pytest.mark.full
 def test_output_of_banners_and_profiles_is_ignored(lost: Lab) -> None:
     """Their output is discarded and does not affect the facts."""
     for host in lost.hosts:

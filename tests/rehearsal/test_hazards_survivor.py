@@ -39,10 +39,8 @@ from tests.rehearsal.runbook_runs import (
 )
 
 Labs = Callable[..., Lab]
-full = pytest.mark.full
 
 
-@full
 def test_stopped_newest_member_is_preferred_to_a_running_stale_one(labs: Labs) -> None:
     lab5 = labs(members=5)
     writes = stale_member_running(lab5)
@@ -54,7 +52,6 @@ def test_stopped_newest_member_is_preferred_to_a_running_stale_one(labs: Labs) -
     recovers(lab5, writes, says)
 
 
-@full
 def test_stale_survivor_in_the_inventory_is_refused(labs: Labs, tmp_path: Path) -> None:
     lab5 = labs(members=5)
     stale_member_running(lab5)
@@ -70,7 +67,6 @@ def test_stale_survivor_in_the_inventory_is_refused(labs: Labs, tmp_path: Path) 
     assert int(entries[1]) >= LATER
 
 
-@full
 def test_stale_survivor_is_used_with_accept_loss(labs: Labs, tmp_path: Path) -> None:
     """The recovery proceeds and loses exactly the writes that it reports."""
     lab5 = labs(members=5)
@@ -149,10 +145,8 @@ DAMAGES: dict[str, tuple[str, Callable[[bytes], bytes], list[str]]] = {
 }
 """For each kind of damage: the file, how it is altered, and the phrases that must report it."""
 
-QUICK_DAMAGES = ("corrupt-database", "corrupt-log", "database-ahead-of-log")
 
-
-@pytest.mark.parametrize("damage", [d if d in QUICK_DAMAGES else pytest.param(d, marks=full) for d in DAMAGES])
+@pytest.mark.parametrize("damage", DAMAGES)
 def test_damaged_data_is_never_forced(lab3: Lab, damage: str) -> None:
     kind, change, says = DAMAGES[damage]
     broken(lab3, LOST, "destroyed")
@@ -160,7 +154,6 @@ def test_damaged_data_is_never_forced(lab3: Lab, damage: str) -> None:
     refused(lab3, "unproven", ["etcd-0.example.com", "[replay-would-lose-data]", *says])
 
 
-@full
 @pytest.mark.parametrize(
     ("damage", "verdict"),
     [("corrupt-database", "restartable"), ("database-ahead-of-log", "restartable"), ("corrupt-log", "degraded")],
@@ -180,7 +173,6 @@ def test_damaged_member_is_replaced(lab3: Lab, damage: str, verdict: str) -> Non
     assert left_behind(lab3) == []
 
 
-@full
 def test_database_ahead_of_the_commit_index_loses_no_write(lab3: Lab) -> None:
     """A power loss can cause this, because records that only advance the commit index are not synced."""
     writes = broken(lab3, LOST, "destroyed")
@@ -202,7 +194,6 @@ def test_database_without_a_wal_is_refused(lab3: Lab) -> None:
     refused(lab3, "unproven", says)
 
 
-@full
 def test_learner_is_salvaged_instead_of_forced(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     add_learner(lab3)
@@ -212,7 +203,6 @@ def test_learner_is_salvaged_instead_of_forced(lab3: Lab) -> None:
     assert_never_forced(follows(lab3, refused(lab3, "unproven", says), "restore", writes))
 
 
-@full
 def test_learner_that_outlasts_the_forced_start_is_replaced(lab3: Lab) -> None:
     """No other learner can be added while it is listed, so it is removed and rejoins."""
     writes = keep_learner_in_raft_snapshot(lab3)

@@ -9,8 +9,6 @@ from tests.rehearsal.hazards import LOST, assert_never_forced, empty, healthy_wi
 from tests.rehearsal.interrupted_steps import killed
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run
 
-pytestmark = pytest.mark.full
-
 
 def _change_members(lab: Lab, arguments: str) -> None:
     """etcd refuses a change until its members have been connected for five seconds."""

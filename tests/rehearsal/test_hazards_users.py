@@ -66,7 +66,6 @@ def test_authentication_is_refused_without_credentials(lab3: Lab) -> None:
     refused(lab3, "lost", [*says, "is not a user with the role root"])
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("stopped", "verdict"), [(["etcd-2"], "degraded"), (LOST, "restartable")])
 def test_stopped_members_are_started_without_credentials(
     past3: Lab, tmp_path: Path, stopped: list[str], verdict: str
@@ -86,7 +85,6 @@ def test_stopped_members_are_started_without_credentials(
     assert left_behind(past3) == []
 
 
-@pytest.mark.full
 def test_lost_quorum_with_a_password(labs: Labs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """With uncommitted writes, v2 authentication, sudo and workers. Wrong credentials are tried first."""
     lab = labs(user="ops", v2=True)
@@ -114,7 +112,6 @@ def test_lost_quorum_with_a_password(labs: Labs, tmp_path: Path, monkeypatch: py
     assert_no_secret(runs, *seen, *logs, *allure)
 
 
-@pytest.mark.full
 def test_lost_quorum_with_a_client_certificate(labs: Labs, tmp_path: Path) -> None:
     lab = labs(user="ops", v2=True)
     enable_v2_auth(lab)
@@ -136,7 +133,6 @@ def test_lost_quorum_with_a_client_certificate(labs: Labs, tmp_path: Path) -> No
     assert "not compared" not in done.flat
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("shape", [{"release": "bullseye"}, {"etcd": "3.5.30"}], ids=["3.3", "3.5.30"])
 def test_degraded_with_a_password_file(labs: Labs, tmp_path: Path, shape: dict[str, str]) -> None:
     """etcd 3.5.30 needs a login even for its status, and a learner accepts none."""
@@ -156,7 +152,6 @@ def test_degraded_with_a_password_file(labs: Labs, tmp_path: Path, shape: dict[s
     assert_no_secret(runs)
 
 
-@pytest.mark.full
 def test_credentials_for_a_cluster_without_authentication(lab3: Lab, tmp_path: Path) -> None:
     written(lab3, 20)
     lab3.break_hosts(LOST, "destroyed")
@@ -165,7 +160,6 @@ def test_credentials_for_a_cluster_without_authentication(lab3: Lab, tmp_path: P
     assert_no_secret([done])
 
 
-@pytest.mark.full
 def test_members_whose_own_certificates_are_root(lab3: Lab) -> None:
     """Each host has its own common name, so the one that is to join is checked too."""
     enable_auth(lab3)

@@ -7,8 +7,6 @@ import shlex
 import sys
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, kubernetes
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
@@ -24,8 +22,6 @@ from tests.rehearsal.restores import (
     put,
 )
 from tests.rehearsal.runbook_runs import run, run_installed
-
-pytestmark = pytest.mark.full
 
 VENV = Path(sys.prefix)
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from lab import checksums
 from requorum.inventory import load
 from tests.rehearsal import runbook_runs as runs
@@ -13,7 +11,6 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.init_runs import init_and_follow, requorum
 
 
-@pytest.mark.full
 def test_init_writes_inventories_that_lead_to_the_right_verdict(labs: Labs, tmp_path: Path) -> None:
     lab = labs(user="ops", ssh_port=2222, etcd_names="other")
     keys = ("--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts"))

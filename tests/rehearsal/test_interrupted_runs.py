@@ -68,7 +68,6 @@ def verdicts_after(point: Point) -> tuple[str, ...]:
     return ("unfinished",)
 
 
-@pytest.mark.full  # CI runs a sample of the kill matrix
 @pytest.mark.parametrize(("how", "workers", "stage"), COMBINATIONS)
 def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, workers: int, stage: int) -> None:
     point = chance(how, workers, stage).choice(POINTS[stage])
@@ -112,7 +111,6 @@ NOT_COMPARED = "The survivor's data was not fully compared with the backup"
         pytest.param(AFTER_THE_FORCE, False, id="stopped, compared"),
     ],
 )
-@pytest.mark.full
 def test_killed_before_the_comparison_with_the_backup(lab3: Lab, point: str, gone: bool) -> None:
     """The rerun compares them before any host joins. If the backup is gone, it reports that it could not."""
     writes = broken(lab3, LOST, "destroyed")
@@ -131,7 +129,6 @@ def test_killed_before_the_comparison_with_the_backup(lab3: Lab, point: str, gon
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_voter_added_manually_after_the_forced_start(lab3: Lab) -> None:
     """The run is killed right after the forced start. A crash of the survivor removes no member, before or after the rerun."""
     writes = broken(lab3, LOST, "destroyed")
@@ -166,7 +163,6 @@ def _crash(lab: Lab, writes: list[Write], members: list[str]) -> None:
     assert writer.missing(writes, writer.read_all(lab, "etcd-0")) == []
 
 
-@pytest.mark.full
 def test_marked_hosts_bootstrap_a_cluster_after_the_run_is_killed(lab3: Lab) -> None:
     """Every host has a marker after step 20. That must not make a cluster bootstrapped later count as the original one."""
     writes = broken(lab3, LOST, "destroyed")
@@ -183,7 +179,6 @@ def test_marked_hosts_bootstrap_a_cluster_after_the_run_is_killed(lab3: Lab) -> 
     follows(lab3, done, "lost", writes)
 
 
-@pytest.mark.full
 def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
     """The emptied survivor's etcd.conf lists only itself, and its etcd exits. With state `new` it bootstraps a cluster.
 
@@ -204,7 +199,6 @@ def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
     )
 
 
-@pytest.mark.full
 def test_marked_survivor_forms_a_quorum_with_an_emptied_host(lab3: Lab, tmp_path: Path) -> None:
     """The run is killed before the forced start. An unreachable host then returns with 100 writes that the quorum lacks."""
     lab3.run("etcd-1", "systemctl disable etcd")
@@ -227,9 +221,7 @@ def test_marked_survivor_forms_a_quorum_with_an_emptied_host(lab3: Lab, tmp_path
     follows(lab3, refused(lab3, "unproven", ["The recommended survivor is etcd-1.example.com"]), "lost", writes)
 
 
-@pytest.mark.parametrize(
-    "reloaded", [pytest.param(False, marks=pytest.mark.full), True], ids=["not-reloaded", "reloaded"]
-)
+@pytest.mark.parametrize("reloaded", [False, True], ids=["not-reloaded", "reloaded"])
 def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool) -> None:
     """A run was killed while fencing, and the quorum has returned. The fence would keep the member down after a reboot."""
     folder = str(PurePosixPath(FENCE).parent)
@@ -243,7 +235,6 @@ def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_marker_of_another_cluster_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """A recovery is killed after its forced start. The next inventory lists the same hosts under another cluster name."""
     broken(lab3, LOST, "destroyed")
@@ -255,7 +246,6 @@ def test_marker_of_another_cluster_is_refused(lab3: Lab, tmp_path: Path) -> None
     refused(lab3, "unproven", says, inventory=inventory)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("forced", [False, True], ids=["before the forced start", "after the forced start"])
 def test_inventory_selects_another_survivor_than_the_killed_run(
     labs: Callable[..., Lab], tmp_path: Path, forced: bool

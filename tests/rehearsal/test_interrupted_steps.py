@@ -21,7 +21,7 @@ from tests.rehearsal.runbook_runs import (
 
 Labs = Callable[..., Lab]
 
-pytestmark = [pytest.mark.full, pytest.mark.parametrize("how", ["before", "after"])]
+pytestmark = pytest.mark.parametrize("how", ["before", "after"])
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,6 @@ def fingerprint(cluster: Cluster, host: str) -> str:
     return cluster.lab.run(host, f"systemctl show k3s -p ActiveState -p InvocationID; {files}").stdout
 
 
-@pytest.mark.full
 def test_a_healthy_cluster_is_left_alone_and_a_stopped_server_is_started(cluster: Cluster, operator: Operator) -> None:
     members = cluster.member_ids()
     operator.init("etcd-1")
@@ -70,7 +69,7 @@ def test_two_emptied_servers_including_the_first(cluster: Cluster, operator: Ope
     cluster.assert_kept_aside("etcd-1", old_wal)
 
 
-@pytest.mark.parametrize("host", ["etcd-0", pytest.param("etcd-1", marks=pytest.mark.full)])
+@pytest.mark.parametrize("host", ["etcd-0", "etcd-1"])
 def test_a_damaged_server_rejoins(cluster: Cluster, operator: Operator, host: str) -> None:
     members = cluster.member_ids()
     old_wal = cluster.wal_inode(host)
@@ -87,7 +86,6 @@ def test_a_damaged_server_rejoins(cluster: Cluster, operator: Operator, host: st
     cluster.assert_kept_aside(host, old_wal)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("host", ["etcd-0", "etcd-1"])
 def test_a_removed_server_rejoins(cluster: Cluster, operator: Operator, host: str) -> None:
     operator.init("etcd-2")
@@ -105,7 +103,6 @@ def test_a_removed_server_rejoins(cluster: Cluster, operator: Operator, host: st
     cluster.assert_kept_aside(host, old_wal)
 
 
-@pytest.mark.full
 def test_damaged_files_on_a_majority(cluster: Cluster, operator: Operator) -> None:
     cluster.write("etcd-0")
     old_wals = {host.short: cluster.wal_inode(host.short) for host in cluster.lab.hosts}
@@ -119,7 +116,6 @@ def test_damaged_files_on_a_majority(cluster: Cluster, operator: Operator) -> No
     cluster.assert_survives_restart()
 
 
-@pytest.mark.full
 def test_a_restart_renews_expired_certificates(cluster: Cluster, operator: Operator) -> None:
     members = cluster.member_ids()
     operator.init("etcd-0")
@@ -134,7 +130,6 @@ def test_a_restart_renews_expired_certificates(cluster: Cluster, operator: Opera
     assert cluster.member_ids() == members
 
 
-@pytest.mark.full
 def test_a_snapshot_in_the_configured_directory_is_found(cluster: Cluster, operator: Operator) -> None:
     operator.init("etcd-0")
     setting = f"mkdir /srv/snapshots && echo 'etcd-snapshot-dir: /srv/snapshots' >> {k3s.CONFIG}"
@@ -148,7 +143,6 @@ def test_a_snapshot_in_the_configured_directory_is_found(cluster: Cluster, opera
     assert "restart without" in cluster.lab.run("etcd-0", f"k3s server {RESET}").stderr
 
 
-@pytest.mark.full
 def test_a_full_quota(cluster: Cluster, operator: Operator) -> None:
     lab = cluster.lab
     members = cluster.member_ids()
@@ -174,7 +168,6 @@ def test_a_full_quota(cluster: Cluster, operator: Operator) -> None:
         lab.run(host, f"grep -x 'max-txn-ops: 256' {DATA}/config")
 
 
-@pytest.mark.full
 def test_a_reinstalled_first_server_has_bootstrapped_a_second_cluster(cluster: Cluster, operator: Operator) -> None:
     cluster.empty("etcd-0", also=("tls", "cred", "token"))
     cluster.lab.run("etcd-0", "systemctl start k3s")
@@ -190,7 +183,6 @@ def test_a_reinstalled_first_server_has_bootstrapped_a_second_cluster(cluster: C
     cluster.assert_survives_restart()
 
 
-@pytest.mark.full
 def test_an_emptied_first_server_has_bootstrapped_beside_the_quorum(cluster: Cluster, operator: Operator) -> None:
     """It keeps its certificates and gets its old ID, so the real leader reaches it, and its etcd panics."""
     cluster.empty("etcd-0")
@@ -204,7 +196,6 @@ def test_an_emptied_first_server_has_bootstrapped_beside_the_quorum(cluster: Clu
     cluster.assert_complete()
 
 
-@pytest.mark.full
 def test_two_dead_hosts(cluster: Cluster, operator: Operator) -> None:
     old_wal = cluster.wal_inode("etcd-2")
     cluster.write("etcd-2")
@@ -217,7 +208,6 @@ def test_two_dead_hosts(cluster: Cluster, operator: Operator) -> None:
     cluster.assert_kept_aside("etcd-2", old_wal)
 
 
-@pytest.mark.full
 def test_a_second_cluster_has_the_majority_of_the_servers(cluster: Cluster, operator: Operator) -> None:
     cluster.write("etcd-1")
     old_wal = cluster.wal_inode("etcd-1")

@@ -11,7 +11,6 @@ from tests.rehearsal.hazards import edited, recovers
 from tests.rehearsal.stale_members import LOST, SURVIVOR, with_uncommitted_writes
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("keep", "fate", "count"), [("true", "are kept", 12), ("false", "are discarded", 0)])
 def test_keep_tail_decides_whether_uncommitted_writes_survive(
     lab3: Lab, tmp_path: Path, keep: str, fate: str, count: int

@@ -43,7 +43,7 @@ PASSED = {name for name, result in matrix_results.results().items() if not resul
 
 def _param(point: Point, how: str) -> object:
     name = matrix_results.name_of(point, how)
-    marks = [pytest.mark.always] if (point, how) in SAMPLE else [pytest.mark.full]
+    marks = [pytest.mark.always] if (point, how) in SAMPLE else [pytest.mark.on_request]
     if name in PASSED:
         marks.append(pytest.mark.skip(reason="passed before, with the same code"))
     return pytest.param(point, how, id=name, marks=marks)

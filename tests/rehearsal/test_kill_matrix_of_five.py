@@ -46,7 +46,7 @@ def _random_rounds() -> list[tuple[Point, str]]:
     return [(point, draw.choice(KILLS)) for point in (*first, *others)]
 
 
-@pytest.mark.full
+@pytest.mark.on_request
 @pytest.mark.parametrize(("point", "how"), _random_rounds(), ids=lambda one: str(one).replace(".example.com", ""))
 def test_member_with_more_data_survives(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
     kind = f"{how}, five members"

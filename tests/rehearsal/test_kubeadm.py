@@ -103,7 +103,6 @@ def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
     assert_probes_work(lab, lab.host(SURVIVOR))  # here, so that CI need not boot another control plane
 
 
-@pytest.mark.full
 def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, tmp_path: Path) -> None:
     objects, before = create(lab, SURVIVOR, "before"), lab.checksums()
     processes = [process_ids(lab, program, lab.hosts) for program in ("kube-apiserver", "kubelet")]
@@ -130,7 +129,6 @@ def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, 
     assert_control_plane(lab, objects | {one.name: (one.value, one.version) for one in writes.acknowledged})
 
 
-@pytest.mark.full
 def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:
     objects = create(lab, SURVIVOR, "before")
     backup = back_up(lab, tmp_path / "backups")
@@ -144,7 +142,6 @@ def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:
     assert resume_watch(lab, lab.hosts[0], newest(later)) == RELIST
 
 
-@pytest.mark.full
 def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, tmp_path: Path) -> None:
     """The survivor's kubelet has reached no API server, and the startup probe has killed its etcd."""
     objects = create(lab, SURVIVOR, "before")
@@ -172,7 +169,6 @@ def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, 
     assert_control_plane(lab, objects)
 
 
-@pytest.mark.full
 def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(lab: Lab) -> None:
     objects = create(lab, SURVIVOR, "before")
     lab.power_off(*LOST)
@@ -221,7 +217,6 @@ def reboot_with_new_address(lab: Lab, directory: Path) -> Lab:
     return moved
 
 
-@pytest.mark.full
 def test_node_with_a_new_address(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
     objects = create(lab, "cp-0", "before")
@@ -242,7 +237,6 @@ def test_node_with_a_new_address(labs: Labs, tmp_path: Path) -> None:
     assert_control_plane(lab, objects, hosts=["cp-0"])  # The backup of etcd's old certificates is meant to stay.
 
 
-@pytest.mark.full
 def test_api_server_that_exits_does_not_keep_the_recovery_from_ending(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
     backup = back_up(lab, tmp_path / "backups")
@@ -256,7 +250,6 @@ def test_api_server_that_exits_does_not_keep_the_recovery_from_ending(labs: Labs
     assert_outcome(again, exit=0, outcome="healthy", verdict="healthy")
 
 
-@pytest.mark.full
 def test_killed_runs_are_resumed(lab: Lab, tmp_path: Path) -> None:
     objects = create(lab, SURVIVOR, "before")
     lab.power_off(*LOST)

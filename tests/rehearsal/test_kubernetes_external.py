@@ -13,7 +13,6 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import assert_succeeded, back_up, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_outcome, declared_lost, run
 
-pytestmark = pytest.mark.full
 MASTERS, LOST = ["master-0", "master-1"], ["etcd-1", "etcd-2"]
 
 

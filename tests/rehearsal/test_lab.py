@@ -20,7 +20,6 @@ from lab.spec import LEAST_DISK_MIB
 
 Labs = Callable[..., Lab]
 PROJECT = Path(__file__).parents[2]
-pytestmark = pytest.mark.full  # every rehearsal exercises the lab; run these after changing it
 
 
 def test_an_operator_can_log_in_with_strict_host_keys(lab3: Lab) -> None:

@@ -10,7 +10,7 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.engines import assert_survives_recreation, etcd_processes, lose_quorum
 from tests.rehearsal.runbook_runs import assert_cluster_complete, left_behind, written
 
-pytestmark = [pytest.mark.full, pytest.mark.parametrize("topology", WITH_DEFINITION)]
+pytestmark = pytest.mark.parametrize("topology", WITH_DEFINITION)
 
 
 def assert_stopped(lab: Lab) -> None:

@@ -9,8 +9,6 @@ from lab.writer import missing
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.k3s_clusters import DATA, Cluster
 
-pytestmark = pytest.mark.full
-
 
 @pytest.fixture
 def cluster(labs: Labs) -> Cluster:

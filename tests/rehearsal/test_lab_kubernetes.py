@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import closing
 
-import pytest
-
 from lab import Lab, api_writer, checksums, kubernetes, writer
 from lab.shell import run
 
 Labs = Callable[..., Lab]
-pytestmark = pytest.mark.full  # the rehearsals of kubeadm exercise this lab; run these after changing it
 
 
 def test_stacked_hosts_are_as_kubeadm_leaves_them(labs: Labs) -> None:

@@ -69,7 +69,7 @@ def assert_whole(lab: Lab, writes: list[Write], done: Done) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.parametrize("release", ["bookworm", pytest.param("trixie", marks=pytest.mark.full)])
+@pytest.mark.parametrize("release", ["bookworm", "trixie"])
 def test_copy_is_made_in_the_background_and_no_key_is_exported(labs: Labs, tmp_path: Path, release: str) -> None:
     lab = labs(release=release)
     writes = lose_quorum(lab)
@@ -86,7 +86,6 @@ def test_copy_is_made_in_the_background_and_no_key_is_exported(labs: Labs, tmp_p
     assert_whole(lab, writes, done)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("where", ["CopyTree .*etcd-data", "CommitWal", "AdoptCopy"])
 def test_killed_run_is_aborted_or_resumed(labs: Labs, where: str) -> None:
     lab = labs()
@@ -102,7 +101,6 @@ def test_killed_run_is_aborted_or_resumed(labs: Labs, where: str) -> None:
     assert_whole(lab, writes, run(lab))
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("fault", ["sandbox killed", "connection cut", "power loss"])
 def test_fault_in_the_background_costs_only_time(labs: Labs, tmp_path: Path, fault: str) -> None:
     lab = labs()

@@ -175,7 +175,6 @@ def list_commands(screen: Done) -> set[str]:
     return {advice.line for advice in find_advice(screen.output, ()) if isinstance(advice, Shell)}
 
 
-@pytest.mark.full
 @pytest.mark.follows("initial-cluster-extra", "not-started-at-boot", "kubernetes-manifest-copy")
 def test_on_a_static_pod(labs: Labs) -> None:
     lab = build_kubeadm(labs)
@@ -205,7 +204,6 @@ def test_on_a_static_pod(labs: Labs) -> None:
     follow(lab, screen, "kubernetes-manifest-copy")
 
 
-@pytest.mark.full
 @pytest.mark.follows("manifest-missing", "peer-url-mismatch")
 def test_on_a_stopped_pod(labs: Labs) -> None:
     lab = build_kubeadm(labs)
@@ -217,7 +215,6 @@ def test_on_a_stopped_pod(labs: Labs) -> None:
     follow(lab, screen, "peer-url-mismatch", by_hand={"set `": lambda: edit_as_printed(lab, screen, "cp-1")})
 
 
-@pytest.mark.full
 @pytest.mark.follows("kubernetes-certificate-expired")
 def test_kubectl_works_after_expired_certificates(labs: Labs) -> None:
     """A repair renews only etcd's. Its result has the same commands as a later check."""

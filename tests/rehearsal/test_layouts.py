@@ -107,17 +107,12 @@ def rehearse(lab: Lab) -> None:
 
 @pytest.mark.parametrize(
     "layout",
-    [
-        pytest.param(name, marks=() if name == "mixed" else pytest.mark.full)
-        for name in layouts.NAMES
-        if name != layouts.DEFAULT
-    ],
+    [name for name in layouts.NAMES if name != layouts.DEFAULT],
 )
 def test_layout_is_recovered(labs: Labs, layout: str) -> None:
     rehearse(labs(layout=layout))
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("version", "layout"), [("3.2", "openshift"), ("3.2", "mixed"), ("3.5.30", "mixed")])
 def test_fetched_version_is_recovered(labs: Labs, version: str, layout: str) -> None:
     lab = labs(etcd=version, layout=layout)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from lab import Lab
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.consoles import Console
@@ -12,8 +10,6 @@ from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, crea
 from tests.rehearsal.restores import corrupt
 from tests.rehearsal.runbook_runs import assert_cluster_complete, broken
 from tests.rehearsal.surroundings import user_with
-
-pytestmark = pytest.mark.full
 
 STOP_SSHD = "systemctl stop ssh.socket; systemctl stop ssh && rm -f /usr/sbin/sshd"
 

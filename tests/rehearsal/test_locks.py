@@ -12,8 +12,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from subprocess import STDOUT, Popen
 
-import pytest
-
 from lab import Lab, checksums, wait
 from lab.parallel import in_parallel
 from requorum.audit.journal.file import Journal
@@ -72,7 +70,6 @@ def assert_refused(done: Done, says: list[str]) -> None:
         assert phrase in done.flat, done.output
 
 
-@pytest.mark.full
 def test_second_run_on_the_same_control_node_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """Both runs use the same reports directory. The first is paused in its first step."""
     lost(lab3)
@@ -100,7 +97,6 @@ def test_second_run_on_the_same_control_node_is_refused(lab3: Lab, tmp_path: Pat
         assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
 
 
-@pytest.mark.full
 def test_run_on_another_control_node_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """The refusal identifies the first run, which then succeeds. Read-only runs are allowed and take no lock."""
     writes = lost(lab3)
@@ -121,7 +117,6 @@ def test_run_on_another_control_node_is_refused(lab3: Lab, tmp_path: Path) -> No
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_break_lock_takes_over_from_a_hung_run(lab3: Lab, tmp_path: Path) -> None:
     """The first run hangs with its connections open. When it wakes up after the takeover, it changes nothing."""
     writes = lost(lab3)
@@ -173,7 +168,6 @@ def run_at_prompt(lab: Lab, folder: Path) -> Iterator[Callable[[], Done]]:
         os.close(terminal)
 
 
-@pytest.mark.full
 def test_run_is_refused_if_another_reconnects_during_its_prompt(lab3: Lab, tmp_path: Path) -> None:
     """The first run loses its connections, so the second finds no lock. The first finishes before the second is confirmed."""
     writes = lost(lab3)
@@ -187,7 +181,6 @@ def test_run_is_refused_if_another_reconnects_during_its_prompt(lab3: Lab, tmp_p
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_run_is_refused_if_members_return_during_its_prompt(lab3: Lab, tmp_path: Path) -> None:
     """The members get their data back before the operator confirms. Fencing them then would take a healthy cluster down."""
     writes = healthy_with_writes(lab3)
@@ -206,7 +199,6 @@ def test_run_is_refused_if_members_return_during_its_prompt(lab3: Lab, tmp_path:
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_killed_run_does_not_block_the_next(lab3: Lab, tmp_path: Path) -> None:
     """The run is killed with SIGKILL, and repeated at once on another control node."""
     writes = lost(lab3)
@@ -217,7 +209,6 @@ def test_killed_run_does_not_block_the_next(lab3: Lab, tmp_path: Path) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_read_only_runs_take_no_lock(lab3: Lab, tmp_path: Path) -> None:
     """They lock neither the hosts nor the control node."""
     lost(lab3)

@@ -21,8 +21,6 @@ from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
 from tests.stored_keys import keys_at
 
-pytestmark = pytest.mark.full
-
 DROP_IN = "/etc/systemd/system/etcd.service.d/temp.conf"
 IN_CONF = "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf"
 VALUE = "only-in-one-history"

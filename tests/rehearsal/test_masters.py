@@ -48,7 +48,6 @@ def lost_hosts(lab: Lab) -> list[str]:
     return sorted(chance("lost masters", len(short)).sample(short, 2))
 
 
-@pytest.mark.full
 def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
     """One lost master also sets `etcd-servers`, which takes precedence over etcdClientInfo."""
     lab, explicit = colocated, colocated.host(lost_hosts(colocated)[0])
@@ -89,7 +88,6 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
     assert checked.exit == 0, checked.output
 
 
-@pytest.mark.full
 def test_masters_with_short_host_names_recover(colocated: Lab) -> None:
     """`hostname` prints master-0, but the API certificate is for master-0.example.com: the installer uses `hostname -f`."""
     lab, lost = colocated, lost_hosts(colocated)
@@ -103,7 +101,6 @@ def test_masters_with_short_host_names_recover(colocated: Lab) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_master_with_a_certificate_for_another_name_is_restarted_by_a_later_run(colocated: Lab) -> None:
     """oc could not verify its API server. That does not keep etcd down."""
     lab, lost = colocated, lost_hosts(colocated)
@@ -141,7 +138,6 @@ def store_addon_config(lab: Lab, name: str, hosts: Sequence[Host]) -> None:
     client.close()
 
 
-@pytest.mark.full
 def test_two_masters_are_declared_lost_and_return_later(colocated: Lab, tmp_path: Path) -> None:
     """The survivor's API server works with one endpoint. When the others return, the original configuration is restored."""
     lab, lost = colocated, lost_hosts(colocated)
@@ -172,7 +168,6 @@ def test_two_masters_are_declared_lost_and_return_later(colocated: Lab, tmp_path
     assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
 
 
-@pytest.mark.full
 def test_abort_before_the_forced_start_restores_the_masters(colocated: Lab) -> None:
     lab, lost = colocated, lost_hosts(colocated)
     survivor = next(host.name for host in lab.hosts if host.short not in lost)
@@ -192,7 +187,6 @@ def test_abort_before_the_forced_start_restores_the_masters(colocated: Lab) -> N
     assert_undone(lab, before, verdict="lost")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     "point",
     [
@@ -242,7 +236,6 @@ def rewind_revision(lab: Lab) -> None:
     masters.wait_ready(lab)
 
 
-@pytest.mark.full
 def test_stale_watch_cache_is_detected_by_a_watch(colocated: Lab) -> None:
     """Each API server's list matches etcd, but it delivers no events for new writes. Only a watch reveals that."""
     lab, lost, expected = colocated, lost_hosts(colocated), ["before"]
@@ -270,7 +263,6 @@ def test_stale_watch_cache_is_detected_by_a_watch(colocated: Lab) -> None:
     assert_masters_serve(lab, list(lab.hosts), expected, "after")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("unit", "first", "again"), [(masters.API, 48, 66), (masters.CONTROLLERS, 49, 67)], ids=["api", "controllers"]
 )

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import pytest
-
 from lab import Lab, masters, pods
 from requorum.hosts.launchers.facts.runtime import ASIDE
 from tests.rehearsal.hazards import put
@@ -23,10 +21,8 @@ from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome
 from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
-full = pytest.mark.full
 
 
-@full
 def test_all_manifests_were_moved_out_beforehand(labs: Labs) -> None:
     """No container is left to show the etcd version, and the plan depends on the survivor's.
 
@@ -49,7 +45,6 @@ def test_all_manifests_were_moved_out_beforehand(labs: Labs) -> None:
     assert_recovered(lab, done, writes, before, verdict="lost")
 
 
-@full
 def test_missing_manifest_is_refused_despite_a_packaged_unit(labs: Labs) -> None:
     """`etcd.service` is disabled but not masked. It would be a second etcd, so the run explains how to find the manifest."""
     lab = given(labs, "static-pod")
@@ -72,7 +67,6 @@ def test_missing_manifest_is_refused_despite_a_packaged_unit(labs: Labs) -> None
     assert_recovered(lab, done, writes, before, verdict="lost")
 
 
-@full
 def test_api_and_controllers_were_moved_out_with_etcd(labs: Labs) -> None:
     """OpenShift's documentation says to move all manifests. etcd recovers first, the API server once they are back."""
     lab = given(labs, "static-pod")
@@ -96,7 +90,6 @@ def test_api_and_controllers_were_moved_out_with_etcd(labs: Labs) -> None:
     assert_masters_serve(lab, list(lab.hosts), [], "after")
 
 
-@full
 def test_manifest_recreated_on_a_fenced_host_is_refused(labs: Labs) -> None:
     """A playbook recreates the manifest that a recovery moved out, so etcd runs again. Runs refuse until one is removed."""
     lab = given(labs, "static-pod")

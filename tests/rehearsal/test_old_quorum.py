@@ -28,7 +28,6 @@ from tests.rehearsal.stale_members import (
 Labs = Callable[..., Lab]
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("survivor", ["serves", "is stopped"])
 def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -> None:
     """A run fences the old quorum, writes its markers and is killed. The abort must not start those members again."""
@@ -63,7 +62,6 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
     assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("members", "when"),
     [
@@ -104,7 +102,6 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
     assert not listed.get("count"), "the old quorum's writes were merged"
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("members", "says_of_keys"), [(3, "No key differs"), (5, THIRTY_OLD_KEYS)])
 def test_partitioned_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, says_of_keys: str) -> None:
     """In stage 5 they reach neither the survivor nor the joiner. Three of five form a quorum; one of three does not."""

@@ -6,8 +6,6 @@ import base64
 import tarfile
 from pathlib import Path
 
-import pytest
-
 from lab import Lab
 from tests.rehearsal.hazards import LOST, put, stop
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, broken, run
@@ -64,7 +62,6 @@ def assert_no_password_in(done: Done) -> None:
     assert [name for name, content in contents.items() if any(form in content for form in forms)] == []
 
 
-@pytest.mark.full
 def test_recovery_with_a_login_password_and_a_sudo_password(lab3: Lab, tmp_path: Path) -> None:
     writes = broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)

@@ -12,8 +12,6 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import erase
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run
 
-pytestmark = pytest.mark.full
-
 SHAPES = {
     "etcd 3.3": {"release": "bullseye"},
     "etcd 3.5": {"release": "trixie"},

@@ -19,8 +19,6 @@ from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_outcome, not_undone, run
 from tests.rehearsal.sabotage import sabotaged
 
-pytestmark = pytest.mark.full
-
 LOST = ["etcd-1", "etcd-2"]
 NO_REPLICATION = "ipproto tcp dport 5432 prohibit"
 

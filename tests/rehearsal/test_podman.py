@@ -12,7 +12,6 @@ from tests.rehearsal.engines import assert_recovered, etcd_processes, lose_quoru
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import run, written
 
-pytestmark = pytest.mark.full
 QUADLET = f"{QUADLETS}/etcd.container"
 
 

@@ -66,7 +66,6 @@ def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
     assert_outcome(evaluated(lab3, "-n3"), exit=6, outcome="refused", verdict="healthy", says=says)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("topology", WITH_MASTERS)
 def test_a_healthy_cluster_with_clients_is_ready(labs: Labs, tmp_path: Path, topology: str) -> None:
     has_flannel = topology == "colocated"
@@ -85,7 +84,6 @@ def test_a_healthy_cluster_with_clients_is_ready(labs: Labs, tmp_path: Path, top
     assert_outcome(checked, exit=0, outcome="checks", verdict="healthy", says=["Every check passed.", "0 skipped"])
 
 
-@pytest.mark.full
 def test_checks_skip_what_they_cannot_read(lab3: Lab, tmp_path: Path) -> None:
     two = "".join(f"{host.name}\n" for host in lab3.hosts[:2])
     inventories = Inventories(lab3, tmp_path, "hosts", f"[masters]\n{two}[etcd:children]\nmasters\n".encode())

@@ -99,7 +99,6 @@ def test_the_survivor_was_rebooted_and_serves_no_clients(past3: Lab) -> None:
     assert_recovered(past3, run(past3), writes)
 
 
-@pytest.mark.full
 def test_hosts_with_non_default_settings(labs: Labs, tmp_path: Path) -> None:
     """Use sudo, another SSH port and data directory, other member names, quotes, a plain ExecStart and /mnt/backup.
 
@@ -115,14 +114,12 @@ def test_hosts_with_non_default_settings(labs: Labs, tmp_path: Path) -> None:
 
 
 @pytest.mark.system("5 members, 3 lost")
-@pytest.mark.full
 def test_three_of_five_with_workers(labs: Labs) -> None:
     lab = labs(members=5)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     assert_recovered(lab, run(lab, "-n", "3"), writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["bookworm", "bullseye", "trixie"])
 @pytest.mark.parametrize("rebooted", [False, True], ids=["", "rebooted"])
 def test_a_wal_that_begins_with_a_snapshot(labs: Labs, release: str, rebooted: bool) -> None:
@@ -138,7 +135,6 @@ def test_a_wal_that_begins_with_a_snapshot(labs: Labs, release: str, rebooted: b
     assert_recovered(lab, run(lab), writes)
 
 
-@pytest.mark.full
 def test_no_member_reaches_the_client_port_of_another(lab3: Lab) -> None:
     """Clients use a separate network, or connect only to their own host."""
     writes = broken(lab3, lost_hosts(lab3), "destroyed")
@@ -150,7 +146,6 @@ def test_no_member_reaches_the_client_port_of_another(lab3: Lab) -> None:
     assert_recovered(lab3, done, writes)
 
 
-@pytest.mark.full
 def test_the_store_is_compacted_while_hosts_join(lab3: Lab, tmp_path: Path) -> None:
     """Masters compact every five minutes. This test does so several times a second."""
     lost = lost_hosts(lab3)
@@ -168,14 +163,12 @@ def test_the_store_is_compacted_while_hosts_join(lab3: Lab, tmp_path: Path) -> N
     assert_recovered(lab3, done, writes)
 
 
-@pytest.mark.full
 def test_four_of_seven(labs: Labs) -> None:
     lab = labs(members=7)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     assert_recovered(lab, run(lab), writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("back", ["wiped", "new"])
 def test_two_stay_dead_and_come_back_later(past3: Lab, tmp_path: Path, back: str) -> None:
     """Hosts that are declared lost do not delay the recovery. The same command adds them when they are back."""
@@ -205,7 +198,6 @@ def test_two_stay_dead_and_come_back_later(past3: Lab, tmp_path: Path, back: str
     assert left_behind(past3) == []
 
 
-@pytest.mark.full
 def test_restarts_and_reboots_after_a_recovery(lab3: Lab) -> None:
     """A leftover --force-new-cluster would destroy the cluster at one of these starts."""
     writes = recovered(lab3)
@@ -248,7 +240,6 @@ def test_initial_cluster_differs_from_the_member_list(lab3: Lab) -> None:
     assert run(lab3).summary["verdict"] == "healthy"
 
 
-@pytest.mark.full
 def test_an_etcd_conf_that_cannot_be_read_is_refused(lab3: Lab) -> None:
     """The service keeps running with the settings it has loaded. test_runtimes.py covers static pods."""
     lost = lost_hosts(lab3)
@@ -264,7 +255,6 @@ def test_an_etcd_conf_that_cannot_be_read_is_refused(lab3: Lab) -> None:
     assert checksums.changes(before, lab3.checksums()) == []
 
 
-@pytest.mark.full
 def test_members_with_two_peer_urls(lab3: Lab) -> None:
     """The survivor and one lost member have two. etcd sorts the URLs, and etcd.conf lists them in another order."""
     two = [lab3.host(short) for short in ("etcd-0", "etcd-2")]

@@ -11,9 +11,9 @@ import pytest
 from lab import Lab
 from tests.plugin.machine_output import document_of, samples
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
-from tests.rehearsal.released_runs import Release, python_in, sampled
+from tests.rehearsal.released_runs import Release, each_release, python_in
 from tests.rehearsal.restores import back_up, fill, put
-from tests.releases import FIFTH, FOURTH, NINTH, PROJECT, THIRD
+from tests.releases import FIFTH, FOURTH, PROJECT, THIRD
 
 TESTED_VALUES = (".schema", ".command", ".exit", ".class", ".verdict", ".kind", ".auth", ".starts", ".codes[]")
 """Scripts test the values of these fields. Of the others, only the type is compared."""
@@ -64,7 +64,7 @@ def compare(commit: str, tmp_path: Path) -> Comparison:
     return Comparison(commit, tmp_path)
 
 
-@sampled(NINTH, since=THIRD)
+@each_release(since=THIRD)
 def test_the_json_fields_and_metrics_of_the_release_remain(lab3: Lab, compare: Comparison) -> None:
     inventory = f"-i {lab3.inventory_path}"
     fill(lab3)
@@ -78,7 +78,7 @@ def test_the_json_fields_and_metrics_of_the_release_remain(lab3: Lab, compare: C
     compare("abort -i missing.yaml", 4)
 
 
-@sampled(NINTH, since=FOURTH)
+@each_release(since=FOURTH)
 def test_the_output_about_a_deletion_remains(lab3: Lab, compare: Comparison) -> None:
     inventory = f"-i {lab3.inventory_path}"
     fill(lab3)
@@ -91,7 +91,7 @@ def test_the_output_about_a_deletion_remains(lab3: Lab, compare: Comparison) -> 
     assert (len(then), now) == (50, then)
 
 
-@sampled(NINTH, since=FOURTH)
+@each_release(since=FOURTH)
 def test_the_output_about_damaged_files_remains(lab3: Lab, compare: Comparison) -> None:
     """The salvage gets a database without its WAL, so that some keys are uncertain."""
     with_damaged_pages(lab3)
@@ -111,7 +111,7 @@ def test_the_output_about_damaged_files_remains(lab3: Lab, compare: Comparison) 
     compare("inspect missing.db", 4)
 
 
-@sampled(since=FIFTH)
+@each_release(since=FIFTH)
 def test_the_output_of_get_and_diff_remains(lab3: Lab, compare: Comparison) -> None:
     host = lab3.hosts[0]
     fill(lab3)

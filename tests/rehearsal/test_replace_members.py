@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from lab import Lab, wait
 from lab.kubelet import MANIFESTS
 from tests.rehearsal.conftest import Labs
@@ -26,7 +24,6 @@ def assert_repaired(lab: Lab, done: Done, verdict: str, *says: str) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_crashing_members_are_replaced_under_load(past3: Lab) -> None:
     healthy_with_writes(past3)
     past3.lead("etcd-0")
@@ -64,7 +61,6 @@ def test_a_crashing_member_does_not_count_for_a_quorum(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes, ["etcd-0", "etcd-2"])
 
 
-@pytest.mark.full
 def test_a_diverged_leader_is_replaced_under_load(labs: Labs) -> None:
     lab = labs(release="trixie")
     writes = healthy_with_writes(lab)
@@ -82,7 +78,6 @@ def test_a_diverged_leader_is_replaced_under_load(labs: Labs) -> None:
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 def test_without_a_majority_the_operator_names_the_survivor(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     two = ("--replace", "etcd-1.example.com", "--replace", "etcd-2.example.com")
@@ -96,7 +91,6 @@ def test_without_a_majority_the_operator_names_the_survivor(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_a_member_with_a_write_of_its_own_is_replaced_only_if_that_loss_is_accepted(lab3: Lab) -> None:
     """A separate etcd writes to its database, which then has another revision at the same Raft index."""
     writes = healthy_with_writes(lab3)
@@ -118,7 +112,6 @@ cat /root/alone/member/snap/db > {DB}""",
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_a_crashing_kubeadm_member_is_replaced(labs: Labs) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION)
     objects = create(lab, "cp-0", "torn", 60)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import LOST, empty, recovers
@@ -13,8 +11,6 @@ from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, crea
 from tests.rehearsal.logins import BY_PASSWORD, EXPORTED, ROOT, enable_auth, with_auth
 from tests.rehearsal.restores import assert_succeeded, back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
-
-pytestmark = pytest.mark.full
 
 OPTIONAL = "openssl ionice ss getconf"
 

@@ -94,7 +94,6 @@ def test_an_emptied_host_that_cannot_start_is_left_out_and_joins_later(lab3: Lab
     assert_restored(lab3, original)
 
 
-@pytest.mark.full
 def test_refusals_plan_and_abort_change_nothing(lab3: Lab, tmp_path: Path) -> None:
     original = fill(lab3)
     backup = back_up(lab3, tmp_path / "backups")
@@ -118,7 +117,6 @@ def test_refusals_plan_and_abort_change_nothing(lab3: Lab, tmp_path: Path) -> No
     assert_restored(lab3, original)
 
 
-@pytest.mark.full
 def test_restore_is_resumed_after_a_kill_in_each_stage(lab3: Lab, tmp_path: Path) -> None:
     """The restored cluster then loses its quorum, and is recovered."""
     original = fill(lab3)
@@ -137,7 +135,6 @@ def test_restore_is_resumed_after_a_kill_in_each_stage(lab3: Lab, tmp_path: Path
     assert_restored(lab3, original)
 
 
-@pytest.mark.full
 def test_host_that_was_away_is_taken_in(lab3: Lab, tmp_path: Path) -> None:
     """It returns with intact data that is newer than the snapshot. That data is kept, but does not reach the cluster."""
     original = fill(lab3)
@@ -159,7 +156,6 @@ def test_host_that_was_away_is_taken_in(lab3: Lab, tmp_path: Path) -> None:
     lab3.run(away, f"grep -r 'only on the host that is away' /var/lib/etcd/{MOVED_ASIDE}/member/wal")
 
 
-@pytest.mark.full
 def test_authentication_is_restored(lab3: Lab, tmp_path: Path) -> None:
     def everything(host: str) -> str:
         printed = lab3.etcdctl(host, "--user", ROOT, "get", KEYS.decode(), "--prefix", "-w", "json").stdout
@@ -181,7 +177,6 @@ def test_authentication_is_restored(lab3: Lab, tmp_path: Path) -> None:
     assert_no_secret([done])
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("version", "source"), [("3.2", "host"), ("3.5.30", "file")])
 def test_version_is_restored_in_mixed_layouts(labs: Labs, tmp_path: Path, version: str, source: str) -> None:
     """The backup's snapshot is given as a file, on the control node or on a host. The result survives a reboot."""
@@ -206,7 +201,6 @@ def test_version_is_restored_in_mixed_layouts(labs: Labs, tmp_path: Path, versio
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 def test_containers_are_restored_from_a_copy_of_the_database(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="container")
     original = fill(lab)
@@ -217,7 +211,6 @@ def test_containers_are_restored_from_a_copy_of_the_database(labs: Labs, tmp_pat
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 def test_static_pods_are_restored_and_api_servers_restarted(labs: Labs, tmp_path: Path) -> None:
     """The API servers keep running through the loss. Only a restart clears a later Service from their caches."""
     lab = labs(topology="static-pod")

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, flannel
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.flannel_hosts import flannel_checksums
 from tests.rehearsal.restores import LATE_KEY, assert_restored, assert_succeeded, back_up, corrupt, fill, keys_of, put
 from tests.rehearsal.runbook_runs import assert_outcome, left_behind, run
 from tests.rehearsal.sabotage import sabotaged
-
-pytestmark = pytest.mark.full
 
 
 def kill_after(lab: Lab, change: str, backup: Path, inventory: Path | None = None) -> None:

@@ -23,8 +23,6 @@ from tests.rehearsal.stale_members import (
 )
 from tests.rehearsal.static_pods import set_times
 
-pytestmark = pytest.mark.full
-
 AFTER_THE_FORCE = Point("test_restart_without_force")
 SNAPSHOT = "test_fresh_snapshot[{}.example.com] change 1"
 FENCE = "test_fence_returned_members[bastion] change"

@@ -43,7 +43,6 @@ def test_init_check_and_a_recovery(lab: Lab, tmp_path: Path) -> None:
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_the_release_that_failed_on_rhel_7_fails_here_too(lab: Lab, tmp_path: Path) -> None:
     done = Release(FOURTH, tmp_path).run(lab, "checks/")
     assert done.exit != 0

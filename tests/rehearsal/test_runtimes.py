@@ -31,7 +31,6 @@ from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
     broken,
-    chance,
     declared_lost,
     run,
     written,
@@ -50,23 +49,10 @@ until [ -e /run/start-allowed ]; do sleep 0.1; done
 while systemctl -q is-active holder; do sleep 0.1; done
 """
 """A `systemd-run` that holds up the fake node service before it starts etcd's container, and before it can stop it again."""
-full = pytest.mark.full
 each_runtime = pytest.mark.parametrize("runtime", RUNTIMES)
-
-SAMPLE = (
-    ("container", chance("generation").choice(["bullseye", "trixie"])),  # most other CI rehearsals use bookworm
-    ("static-pod", "bookworm"),  # the OpenShift 3.11 default; the other CI rehearsals recover only services
+each_topology_and_release = pytest.mark.parametrize(
+    ("topology", "release"), [(topology, release) for release in RELEASES for topology in TOPOLOGIES]
 )
-"""The cells in CI's rotating groups."""
-
-
-def cells(*sampled: tuple[str, str]) -> pytest.MarkDecorator:
-    """Parametrize a test with every topology and release. All but the sampled ones are marked `full`."""
-    both = [(topology, release) for release in RELEASES for topology in TOPOLOGIES]
-    return pytest.mark.parametrize(
-        ("topology", "release"),
-        [pytest.param(*one, id="-".join(one), marks=[] if one in sampled else full) for one in both],
-    )
 
 
 def with_parked_manifest(lines: set[str]) -> set[str]:
@@ -93,7 +79,7 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
 
 
 @pytest.mark.system("2 of 3 back empty")
-@cells(*SAMPLE)
+@each_topology_and_release
 def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str, release: str) -> None:
     lab = given(labs, topology, release)
     if topology == "static-pod" and "not full" in pytestconfig.getoption("markexpr"):
@@ -107,7 +93,7 @@ def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str
 
 
 @pytest.mark.system("2 of 3 unreachable, back later")
-@cells()
+@each_topology_and_release
 def test_hosts_unreachable_and_back_later(labs: Labs, tmp_path: Path, topology: str, release: str) -> None:
     lab = given(labs, topology, release)
     lost = lost_hosts(lab)
@@ -126,7 +112,6 @@ def test_hosts_unreachable_and_back_later(labs: Labs, tmp_path: Path, topology: 
     assert_survives_restarts(lab, writes)
 
 
-@full
 @pytest.mark.system("5 members, 3 lost")
 @pytest.mark.parametrize("topology", ["colocated", *RUNTIMES])
 def test_three_of_five(labs: Labs, topology: str) -> None:
@@ -137,7 +122,6 @@ def test_three_of_five(labs: Labs, topology: str) -> None:
     assert_survives_restarts(lab, writes)
 
 
-@full
 @each_runtime
 def test_another_etcd_on_the_host(labs: Labs, runtime: str) -> None:
     """A package installed for its etcdctl brings another etcd. The sandbox test must use the image's etcd."""
@@ -153,7 +137,6 @@ def test_another_etcd_on_the_host(labs: Labs, runtime: str) -> None:
     assert_tail_kept(done)
 
 
-@full
 @each_runtime
 def test_abort_before_the_forced_start(labs: Labs, tmp_path: Path, runtime: str) -> None:
     """The flag is in etcd.conf, but etcd has not started with it. Manifests, units and etcd.conf are restored."""
@@ -178,7 +161,6 @@ def test_abort_before_the_forced_start(labs: Labs, tmp_path: Path, runtime: str)
     assert_recovered(lab, again, writes, before, verdict="lost")
 
 
-@full
 def test_pod_that_starts_long_after_its_fence_does_not_stop_the_run(labs: Labs, tmp_path: Path) -> None:
     """The node service began the start before step 22 and finishes it at step 23, as it may on an overloaded host."""
     lab = given(labs, "static-pod")
@@ -210,7 +192,6 @@ def test_pod_that_starts_long_after_its_fence_does_not_stop_the_run(labs: Labs, 
     assert '"kind":"wait-began","step":"test_remove_survivor_probe[' in done.journal.read_text(encoding="utf-8")
 
 
-@full
 def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> None:
     """No emptied peer is running either, so none can bootstrap a cluster. An abort then restores the manifests."""
     lab = given(labs, "static-pod")
@@ -236,7 +217,6 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
     assert_recovered(lab, run(lab), writes, before, verdict="lost")
 
 
-@full
 @each_runtime
 @pytest.mark.parametrize(
     ("point", "verdict"),
@@ -264,7 +244,6 @@ def test_killed_and_rerun(labs: Labs, runtime: str, point: str, verdict: str) ->
     assert_recovered(lab, done, writes, before, verdict=verdict)
 
 
-@full
 @pytest.mark.parametrize("change", [1, 3])
 def test_killed_while_the_probe_is_removed(labs: Labs, change: int) -> None:
     """etcd is stopped, and the run is killed before or after the manifest is edited."""
@@ -277,7 +256,6 @@ def test_killed_while_the_probe_is_removed(labs: Labs, change: int) -> None:
     assert_recovered(lab, run(lab), writes, before, verdict="lost")
 
 
-@full
 def test_killed_and_the_fenced_host_boots(labs: Labs) -> None:
     """A fenced, emptied pod leaves no container and no log. Its etcd version must have been recorded earlier."""
     lab = given(labs, "static-pod")
@@ -292,7 +270,6 @@ def test_killed_and_the_fenced_host_boots(labs: Labs) -> None:
     assert_recovered(lab, done, writes, before, verdict="lost")
 
 
-@full
 @each_runtime
 def test_another_runtime_is_declared(labs: Labs, tmp_path: Path, runtime: str) -> None:
     lab = given(labs, runtime)
@@ -306,7 +283,6 @@ def test_another_runtime_is_declared(labs: Labs, tmp_path: Path, runtime: str) -
     assert files(lab) == before
 
 
-@full
 def test_a_stopped_node_service_is_refused(labs: Labs) -> None:
     """Nothing would stop the pod. The run is refused in stage 1, with the command that fixes it."""
     lab = given(labs, "static-pod")
@@ -319,7 +295,6 @@ def test_a_stopped_node_service_is_refused(labs: Labs) -> None:
     assert files(lab) == before
 
 
-@full
 def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
     """No API server starts without quorum, so the node service stops no pod. Requorum signals etcd itself."""
     lab = given(labs, "static-pod")
@@ -329,7 +304,6 @@ def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
     assert_recovered(lab, done, writes, before, verdict="lost")
 
 
-@full
 @pytest.mark.parametrize(
     ("topology", "damage", "says"),
     [

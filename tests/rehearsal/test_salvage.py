@@ -62,7 +62,6 @@ def test_cluster_without_a_database_is_salvaged_from_a_backup_and_its_wal(past3:
     assert data_files(past3, MOVED_ASIDE) == data_files(past3, "/backup/etcd-data-*") == old_data
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("kind", DAMAGE)
 def test_only_member_is_salvaged(labs: Labs, kind: str) -> None:
     """A WAL without its end may have had more writes, so that needs the operator's consent."""
@@ -83,7 +82,6 @@ def test_only_member_is_salvaged(labs: Labs, kind: str) -> None:
     lab.run(lab.hosts[0], "grep -E 'snap/db|[.]wal' /backup/etcd-data-*/SHA256SUMS")
 
 
-@pytest.mark.full
 def test_another_base_is_used_if_etcd_fails_on_the_first(labs: Labs) -> None:
     """A fake restore tool rejects the first database. The WAL has no entry after it, and can replace it."""
     lab = labs(members=1)
@@ -95,7 +93,6 @@ def test_another_base_is_used_if_etcd_fails_on_the_first(labs: Labs) -> None:
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 def test_database_older_than_the_raft_snapshot_is_salvaged(labs: Labs) -> None:
     """Each file is intact, but they do not match."""
     lab = labs(members=1)
@@ -107,7 +104,6 @@ def test_database_older_than_the_raft_snapshot_is_salvaged(labs: Labs) -> None:
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 def test_member_that_crashes_on_readable_files_is_salvaged(labs: Labs) -> None:
     """The survey does not read the torn page, so only the failed start shows the damage."""
     lab = labs(members=1, etcd="3.5.30")
@@ -122,7 +118,6 @@ def test_member_that_crashes_on_readable_files_is_salvaged(labs: Labs) -> None:
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
     lab = labs(members=1)
     original = fill(lab)
@@ -143,7 +138,6 @@ def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("past", [True, False])
 def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs, past: bool) -> None:
     """The first attempt goes back too far. The second finds the later writes in the data that the first has kept."""
@@ -170,7 +164,6 @@ def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs, past: bool
     assert_outcome(run_unchanged(lab, *arguments), exit=0, outcome="healthy", verdict="healthy")
 
 
-@pytest.mark.full
 def test_approved_return_is_not_voided_by_later_writes(labs: Labs) -> None:
     lab = labs(members=1)
     original, [host] = fill(lab), lab.hosts
@@ -181,7 +174,6 @@ def test_approved_return_is_not_voided_by_later_writes(labs: Labs) -> None:
     assert_restored(lab, original)
 
 
-@pytest.mark.full
 def test_backup_with_users_is_rolled_forward(labs: Labs, tmp_path: Path) -> None:
     """The WAL has a directory of its own."""
     lab = labs(members=1)
@@ -199,7 +191,6 @@ def test_backup_with_users_is_rolled_forward(labs: Labs, tmp_path: Path) -> None
     assert_no_secret([done])
 
 
-@pytest.mark.full
 def test_single_control_plane_with_a_damaged_wal_serves_again(labs: Labs) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
     [host] = lab.hosts
@@ -219,7 +210,6 @@ def test_single_control_plane_with_a_damaged_wal_serves_again(labs: Labs) -> Non
     assert_control_plane(lab, objects)
 
 
-@pytest.mark.full
 def test_members_with_a_damaged_page_are_rescued(past3: Lab) -> None:
     """The WALs are purged, so most keys and all users have to come from the intact pages."""
     original = with_damaged_pages(past3)
@@ -230,7 +220,6 @@ def test_members_with_a_damaged_page_are_rescued(past3: Lab) -> None:
     assert done.summary["rescue"]["from_pages"] > 0
 
 
-@pytest.mark.full
 def test_rescue_of_a_serving_member_is_aborted_resumed_and_not_repeated(labs: Labs) -> None:
     lab = labs(members=1, etcd="3.5.30")
     [host] = lab.hosts
@@ -260,7 +249,6 @@ def test_rescue_of_a_serving_member_is_aborted_resumed_and_not_repeated(labs: La
     assert_outcome(run_unchanged(lab, *asked), exit=0, outcome="healthy", verdict="healthy")
 
 
-@pytest.mark.full
 def test_single_control_plane_with_lost_writes_and_a_purged_wal_is_rescued(labs: Labs) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
     [host] = lab.hosts
@@ -284,7 +272,6 @@ def test_single_control_plane_with_lost_writes_and_a_purged_wal_is_rescued(labs:
     assert_control_plane(lab, objects)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("intact", [2, 1], ids=["a majority agrees", "the operator chooses"])
 def test_members_whose_keys_differ_are_salvaged(lab3: Lab, intact: int) -> None:
     """No WAL is left to show which value is right."""

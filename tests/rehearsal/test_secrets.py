@@ -16,7 +16,6 @@ from tests.rehearsal.runbook_runs import assert_cluster_complete, for_saboteur, 
 Labs = Callable[..., Lab]
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("topology", ["colocated", "static-pod", "container"])
 def test_no_command_leaks_a_secret(labs: Labs, tmp_path: Path, topology: str) -> None:
     lab = labs(topology=topology, flannel=topology == "colocated")
@@ -47,7 +46,6 @@ def test_no_command_leaks_a_secret(labs: Labs, tmp_path: Path, topology: str) ->
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 def test_failed_start_does_not_repeat_the_logged_environment(lab3: Lab) -> None:
     """The failure quotes the service log, in which a start script has printed its environment."""
     secret = plant(lab3)

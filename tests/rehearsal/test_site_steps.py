@@ -6,8 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from lab import Lab
 from requorum.audit.report.render import read_report
 from tests.plugin.site_examples import webhook, write_examples
@@ -33,7 +31,6 @@ def test_count(host):
 """
 
 
-@pytest.mark.full
 def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_path: Path) -> None:
     write_examples(tmp_path)
     (tmp_path / "site/runbook/test_count.py").write_text(STEPS)

@@ -46,8 +46,8 @@ def move_to_shared_storage(lab: Lab, *hosts: str) -> None:
     "version",
     [
         pytest.param("", id="debian"),
-        pytest.param("3.2", marks=pytest.mark.full),
-        pytest.param("3.5.30", marks=pytest.mark.full),
+        "3.2",
+        "3.5.30",
     ],
 )
 def test_one_slow_disk_of_three_is_named_on_an_idle_cluster(labs: Labs, version: str) -> None:
@@ -68,7 +68,6 @@ def test_one_slow_disk_of_three_is_named_on_an_idle_cluster(labs: Labs, version:
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 def test_a_slow_member_is_replaced_on_request_only_beside_fast_ones(lab3: Lab) -> None:
     writes = written(lab3, 20)
     move_to_shared_storage(lab3, "etcd-1", "etcd-2")
@@ -82,7 +81,6 @@ def test_a_slow_member_is_replaced_on_request_only_beside_fast_ones(lab3: Lab) -
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_a_recovery_on_slow_disks_finishes(lab3: Lab) -> None:
     writes = written(lab3, 20)
     hosts = [host.short for host in lab3.hosts]
@@ -96,7 +94,6 @@ def test_a_recovery_on_slow_disks_finishes(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_a_slow_link_is_named(lab3: Lab) -> None:
     written(lab3, 20)
     with slowness.delaying(lab3, "etcd-2", 0.3):
@@ -157,7 +154,6 @@ def test_the_past_passes_under_load(past3: Lab) -> None:
         assert [member["sync_count"] > 0 for member in checked.summary["performance"]["members"]] == [True] * 3
 
 
-@pytest.mark.full
 def test_a_member_without_cpu_is_named(lab3: Lab) -> None:
     with SteadyLoad(lab3, ["etcd-0", "etcd-1"], each=4), slowness.starving(lab3, "etcd-1"):
         checked = run(lab3, "checks/")
@@ -186,7 +182,7 @@ def read_size(client: Client) -> int:
     return client.database_bytes()
 
 
-@pytest.mark.parametrize("topology", ["external", pytest.param("container", marks=pytest.mark.full)])
+@pytest.mark.parametrize("topology", ["external", "container"])
 def test_the_printed_commands_make_room(labs: Labs, topology: str) -> None:
     lab = labs(topology=topology)
     writes = written(lab, 20)
@@ -255,7 +251,6 @@ def has_free_pages(client: Client) -> bool:
     return int(client.call("/maintenance/status")["dbSizeInUse"]) < read_size(client) - 110_000_000
 
 
-@pytest.mark.full
 def test_k3s_has_the_same_findings(labs: Labs, tmp_path) -> None:
     cluster = Cluster.healthy(labs)
     operator = Operator(cluster, tmp_path)

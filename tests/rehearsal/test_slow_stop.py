@@ -50,7 +50,6 @@ def seconds_to_stop(done: Done) -> float:
     return (ended - began).total_seconds()
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("has_ss", [True, False], ids=["cut", "killed"])
 def test_former_leader_that_waits_for_dead_peers_is_stopped_in_time(lab3: Lab, tmp_path: Path, has_ss: bool) -> None:
     """With `ss`, its connections are cut and it exits. Without `ss`, it is killed."""

@@ -76,7 +76,6 @@ def assert_refuses_to_force(done: Done, *says: str) -> None:
     ],
 )
 @pytest.mark.parametrize("back", [LOST, LOST[:1]], ids=["both", "one"])
-@pytest.mark.full
 def test_between_an_interrupted_run_and_the_next(
     lab3: Lab, tmp_path: Path, point: str, how: str, back: list[str]
 ) -> None:
@@ -108,7 +107,6 @@ REGAINED = "has regained quorum"
 STILL_LOST = "quorum is still lost, and the survivor is still the best choice"
 
 
-@pytest.mark.full
 def test_before_the_first_backup(lab3: Lab, tmp_path: Path) -> None:
     """One host was wiped. The other comes back just as the first marker is written."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
@@ -128,7 +126,6 @@ def test_before_the_first_backup(lab3: Lab, tmp_path: Path) -> None:
     assert_not_forced(lab3, writes, [SURVIVOR, back])
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("step", ["test_back_up_data", "test_list_only_survivor"], ids=["stage 2", "stage 3"])
 def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
@@ -146,7 +143,6 @@ def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
     assert_not_forced(lab3, writes)
 
 
-@pytest.mark.full
 def test_writes_before_the_backup_are_not_blamed_on_the_disk(lab3: Lab, tmp_path: Path) -> None:
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
 
@@ -166,7 +162,6 @@ def test_writes_before_the_backup_are_not_blamed_on_the_disk(lab3: Lab, tmp_path
     assert_not_forced(lab3, writes)
 
 
-@pytest.mark.full
 def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     """The survivor is already stopped. One returning host is enough for a quorum with it."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
@@ -180,7 +175,6 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     assert writer.missing(writes, writer.read_all(lab3, back)) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("workers", ["0", "2"])
 def test_a_host_that_dropped_packets_responds_right_before_the_force(lab3: Lab, tmp_path: Path, workers: str) -> None:
     """The steps have begun while it was being dialled. Only SSH shows that it is back, and they can be undone."""
@@ -198,7 +192,6 @@ def test_a_host_that_dropped_packets_responds_right_before_the_force(lab3: Lab, 
     assert_not_forced(lab3, writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("workers", ["0", "2"])
 def test_a_host_responds_during_a_shortened_wait(lab3: Lab, tmp_path: Path, workers: str) -> None:
     """A refusal has waited in full, so the next runs wait less. That ends once a run has seen a host come back."""
@@ -221,7 +214,6 @@ def test_a_host_responds_during_a_shortened_wait(lab3: Lab, tmp_path: Path, work
         remove_firewall(lab3, host)
 
 
-@pytest.mark.full
 def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     """They form a quorum without the survivor, which is stopped and may already have had its WAL committed."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
@@ -235,7 +227,6 @@ def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> Non
     assert_not_forced(lab3, writes)
 
 
-@pytest.mark.full
 def test_right_before_the_force_without_ssh(lab3: Lab, tmp_path: Path) -> None:
     """Only etcd's ports show that the host is back."""
     _, inventory = power_off_and_declare_lost(lab3, tmp_path)
@@ -250,7 +241,6 @@ def test_right_before_the_force_without_ssh(lab3: Lab, tmp_path: Path) -> None:
     assert_refuses_to_force(done, *(f"{url} accepts connections from {one}" for one in ("the control node", SURVIVOR)))
 
 
-@pytest.mark.full
 def test_two_of_five_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
     lab, lost = lab_and_lost(labs, 5)
     _, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
@@ -259,7 +249,6 @@ def test_two_of_five_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
     assert_refuses_to_force(done, "etcd-3.example.com is reachable over SSH", "The verdict is now: restartable")
 
 
-@pytest.mark.full
 def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_path: Path) -> None:
     """Three of five are declared lost. One boots during the backup and restores quorum, so nothing is stopped."""
     lab, lost = labs(members=5), ["etcd-2", "etcd-3", "etcd-4"]
@@ -286,7 +275,6 @@ def is_down(lab: Lab) -> bool:
 
 
 @pytest.mark.parametrize("later", [0, 40], ids=["behind", "ahead"])
-@pytest.mark.full
 def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp_path: Path, later: int) -> None:
     """Their quorum has different entries, and its WAL is shorter or longer than the survivor's."""
     writes, inventory = with_uncommitted_writes(lab3, tmp_path)
@@ -306,7 +294,6 @@ def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
 
 
-@pytest.mark.full
 def test_survivor_starts_with_its_original_wal_if_one_peer_returns(lab3: Lab, tmp_path: Path) -> None:
     """The recovery has committed entries that the peer lacks."""
     writes, inventory = with_uncommitted_writes(lab3, tmp_path)
@@ -321,7 +308,6 @@ def test_survivor_starts_with_its_original_wal_if_one_peer_returns(lab3: Lab, tm
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("point", [f"{FORCE} change 1", FORCED_START], ids=["before the force", "before the start"])
 def test_a_reboot_does_not_start_the_survivor(lab3: Lab, tmp_path: Path, point: str) -> None:
     """A run is killed between step 41 and the forced start, and the survivor reboots. A rollback is still possible."""
@@ -337,7 +323,6 @@ def test_a_reboot_does_not_start_the_survivor(lab3: Lab, tmp_path: Path, point: 
     assert_not_forced(lab3, writes)
 
 
-@pytest.mark.full
 def test_an_interrupted_forced_start_loses_to_newer_data(lab3: Lab, tmp_path: Path) -> None:
     """A lagging survivor loses power after the forced start, before its election. It has appended no client write.
 
@@ -364,7 +349,6 @@ def test_an_interrupted_forced_start_loses_to_newer_data(lab3: Lab, tmp_path: Pa
 # After the forced start
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("at", ["test_restart_without_force", "test_fresh_snapshot"])
 @pytest.mark.parametrize("members", [3, 5])
 def test_during_the_rest_of_the_run(labs: Labs, tmp_path: Path, members: int, at: str) -> None:
@@ -380,7 +364,6 @@ def test_during_the_rest_of_the_run(labs: Labs, tmp_path: Path, members: int, at
     assert_rejoined(lab, run(lab, inventory=inventory), writes, lost, "No key differs")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("members", "back"), [(3, "etcd-2 is"), (5, "etcd-2, etcd-3, etcd-4 are")], ids=["3", "5"])
 def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back: str) -> None:
     """In stage 5 a wiped host joins, while the others boot with their old data."""
@@ -397,7 +380,6 @@ def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back
     assert_rejoined(lab, run(lab, inventory=inventory), writes, old, "No key differs")
 
 
-@pytest.mark.full
 def test_fenced_stale_members_while_the_survivor_is_unreachable(lab3: Lab, tmp_path: Path) -> None:
     """A run killed after step 11 leaves fences but no marker. Starting those members would revive the old cluster."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)

@@ -73,7 +73,6 @@ def watch_events(lab: Lab, host: Host, **query: object) -> list[tuple[str, str]]
     return [(event["type"], event["object"].get("metadata", {}).get("name", "")) for event in events]
 
 
-@pytest.mark.full
 def test_api_server_without_quorum(colocated: Lab) -> None:
     """It reports healthy, but requests to etcd time out. After a restart it stays down until quorum returns."""
     lab, (first, second, third) = colocated, colocated.hosts
@@ -108,7 +107,6 @@ def test_api_server_without_quorum(colocated: Lab) -> None:
     masters.wait_ready(lab)
 
 
-@pytest.mark.full
 def test_master_scripts_succeed_without_doing_anything(labs: Labs) -> None:
     """Test master-restart, master-exec and master-logs on masters whose components are systemd units."""
     lab = labs(masters=2, nodes=1, flannel=True)
@@ -132,7 +130,6 @@ def test_master_scripts_succeed_without_doing_anything(labs: Labs) -> None:
     assert no_config.stderr == "error: stat /nowhere: no such file or directory\n"
 
 
-@pytest.mark.full
 def test_one_controller_leads_until_it_stops(colocated: Lab) -> None:
     lab, first = colocated, leader_lock(colocated)
     wait.until(lambda: leader_lock(lab) not in (first, ("", "")), "a leader renews its lock", 40, every=1)
@@ -187,7 +184,6 @@ def test_watch_sends_existing_objects_then_new_events(colocated: Lab) -> None:
     assert "is not a known field selector" in unknown.stderr
 
 
-@pytest.mark.full
 def test_watch_cache_goes_stale_when_the_revision_goes_back(colocated: Lab) -> None:
     lab, host = colocated, colocated.hosts[0]
     assert create(lab, host, "old").returncode == 0
@@ -216,7 +212,6 @@ def test_watch_cache_goes_stale_when_the_revision_goes_back(colocated: Lab) -> N
     assert watch_events(lab, host) == [("ADDED", "again"), ("ADDED", "old")]
 
 
-@pytest.mark.full
 def test_api_server_needs_etcd_client_info_despite_etcd_servers(colocated: Lab) -> None:
     lab, host = colocated, colocated.hosts[0]
     masters.edit_config(

@@ -146,7 +146,7 @@ def recover(lab: Lab, outage: Outage) -> None:
 
 
 def further(name: str, outage: Outage) -> object:
-    return pytest.param(outage, id=name, marks=pytest.mark.full)
+    return pytest.param(outage, id=name)
 
 
 @pytest.mark.parametrize(

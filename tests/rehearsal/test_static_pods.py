@@ -121,7 +121,6 @@ def test_container_is_isolated_from_the_host(lab: Lab) -> None:
     lab.wait_healthy()
 
 
-@pytest.mark.full
 def test_probe_kills_etcd_only_without_quorum(lab: Lab) -> None:
     first, second, third = lab.hosts
     lab.break_hosts([third], "stopped")
@@ -152,7 +151,6 @@ def test_probe_kills_etcd_only_without_quorum(lab: Lab) -> None:
     lab.heal()
 
 
-@pytest.mark.full
 def test_pod_that_ignores_sigterm_is_killed_after_the_grace_period(lab: Lab) -> None:
     """The grace period is 30 s unless the manifest sets one."""
     host = lab.hosts[0]
@@ -173,7 +171,6 @@ def test_pod_that_ignores_sigterm_is_killed_after_the_grace_period(lab: Lab) -> 
     assert lab.run(host, f"docker wait {one}").stdout not in {"0\n", "143\n"}
 
 
-@pytest.mark.full
 def test_a_stopped_node_service_leaves_containers_alone(lab: Lab) -> None:
     host = lab.hosts[1]
     before = container_id(lab, host)
@@ -197,7 +194,6 @@ def wait_for_node_service(lab: Lab, host: Host) -> None:
     wait.until(lambda: oc(lab, host, command).returncode == 0, f"the node service of {host.name}", 30)
 
 
-@pytest.mark.full
 def test_oc_needs_api_quorum_and_the_node(lab: Lab) -> None:
     first, second, third = lab.hosts
     wait_for_node_service(lab, second)
@@ -232,7 +228,6 @@ def test_oc_needs_api_quorum_and_the_node(lab: Lab) -> None:
     masters.wait_ready(lab)
 
 
-@pytest.mark.full
 def test_master_restart_with_the_node_service_down(lab: Lab) -> None:
     host = lab.hosts[0]
     lab.run(host, f"systemctl stop {pods.UNIT}")
@@ -242,7 +237,6 @@ def test_master_restart_with_the_node_service_down(lab: Lab) -> None:
     masters.wait_ready(lab)
 
 
-@pytest.mark.full
 def test_back_off_with_real_timings(lab: Lab) -> None:
     """Restarts come at once, then after 10 s, then after 20 s. Restarting the service resets that; moving the file does not."""
     host = lab.hosts[0]
@@ -277,7 +271,6 @@ def test_back_off_with_real_timings(lab: Lab) -> None:
     lab.run(host, f"rm {FOLDER}/crash")
 
 
-@pytest.mark.full
 def test_lab_breaks_saves_and_heals_pods(lab: Lab) -> None:
     first, second, third = lab.hosts
     with pytest.raises(LabError, match="cannot be masked"):
@@ -306,7 +299,6 @@ def test_lab_breaks_saves_and_heals_pods(lab: Lab) -> None:
     assert json.loads(lab.run(first, f"docker inspect {container_id(lab, first)}").stdout)[0]["State"]["Running"]
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "trixie"])
 def test_other_etcd_releases(labs: Labs, release: str) -> None:
     lab = labs(topology="static-pod", release=release)

@@ -61,7 +61,6 @@ def test_restart_is_planned_aborted_killed_and_resumed(past3: Lab) -> None:
     restarts(past3, writes, ["Start: etcd-0.example.com."])
 
 
-@pytest.mark.full
 def test_survivor_of_a_forced_start_gets_its_data_back(lab3: Lab) -> None:
     writes = broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
@@ -70,7 +69,6 @@ def test_survivor_of_a_forced_start_gets_its_data_back(lab3: Lab) -> None:
     recovers(lab3, writes, ["Owner: etcd-0.example.com"])
 
 
-@pytest.mark.full
 def test_member_that_exits_is_not_started_a_second_time(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     stop(lab3, LOST)
@@ -96,7 +94,6 @@ def stop_with_torn_page(lab: Lab, host: str, others: list[str]) -> list[Write]:
     return writes
 
 
-@pytest.mark.full
 def test_member_that_exits_on_its_data_is_replaced_by_the_next_run(lab3: Lab) -> None:
     writes = stop_with_torn_page(lab3, "etcd-2", [])
     members = lab3.etcdctl("etcd-0", "member list").stdout
@@ -107,7 +104,6 @@ def test_member_that_exits_on_its_data_is_replaced_by_the_next_run(lab3: Lab) ->
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_next_run_forces_if_too_few_members_have_started(lab3: Lab) -> None:
     writes = stop_with_torn_page(lab3, "etcd-0", LOST)
     empty(lab3, ["etcd-2"])
@@ -118,7 +114,6 @@ def test_next_run_forces_if_too_few_members_have_started(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_binary_older_than_the_data_is_refused(lab3: Lab) -> None:
     """The data is real. The old binary is a fake that only reports its version."""
     healthy_with_writes(lab3)
@@ -128,7 +123,6 @@ def test_binary_older_than_the_data_is_refused(lab3: Lab) -> None:
 
 
 @pytest.mark.parametrize("topology", ["container", "static-pod"])
-@pytest.mark.full
 def test_other_runtimes_are_started(labs: Callable[..., Lab], topology: str) -> None:
     lab = labs(topology=topology)
     writes = written(lab)
@@ -138,7 +132,6 @@ def test_other_runtimes_are_started(labs: Callable[..., Lab], topology: str) -> 
 
 
 @pytest.mark.parametrize("topology", ["external", "container", "static-pod", "compose"])
-@pytest.mark.full
 def test_hung_members_are_restarted(labs: Callable[..., Lab], topology: str) -> None:
     lab = labs(topology=topology)
     writes = written(lab)
@@ -146,7 +139,6 @@ def test_hung_members_are_restarted(labs: Callable[..., Lab], topology: str) -> 
     restarts(lab, writes, ["It will be killed."])
 
 
-@pytest.mark.full
 def test_start_behind_a_firewall_lists_the_blocked_links(lab3: Lab) -> None:
     healthy_with_writes(lab3)
     stop(lab3, ["etcd-0"])
@@ -161,7 +153,6 @@ def test_start_behind_a_firewall_lists_the_blocked_links(lab3: Lab) -> None:
             assert row not in done.flat, done.output
 
 
-@pytest.mark.full
 def test_wrapper_that_exits_silently_is_not_blamed_on_the_data(lab3: Lab) -> None:
     """A fake launcher exits without a message for as long as a file is next to the old data."""
     writes, flaw = healthy_with_writes(lab3), "/var/lib/etcd/member/old"
@@ -185,7 +176,6 @@ def test_wrapper_that_exits_silently_is_not_blamed_on_the_data(lab3: Lab) -> Non
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_survivor_is_forced_after_a_start_that_has_not_helped(lab3: Lab) -> None:
     """A fake launcher exits without a message for as long as the old data is in place."""
     writes = healthy_with_writes(lab3)
@@ -212,7 +202,7 @@ def test_the_advice_of_a_check_starts_stopped_members(past3: Lab) -> None:
 
 
 @pytest.mark.follows("member-exits")
-@pytest.mark.parametrize("topology", ["external", "compose", pytest.param("static-pod", marks=pytest.mark.full)])
+@pytest.mark.parametrize("topology", ["external", "compose", "static-pod"])
 def test_the_advice_for_a_rejected_setting_brings_the_member_back(labs: Callable[..., Lab], topology: str) -> None:
     lab = labs(topology=topology, past=True)
     host = lab.hosts[0]

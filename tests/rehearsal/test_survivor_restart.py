@@ -6,8 +6,6 @@ from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, writer
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind
@@ -19,7 +17,6 @@ FORCED = "grep -qa ETCD_FORCE_NEW_CLUSTER /proc/$(pidof etcd)/environ"
 ELECTION_SECONDS = 2.5
 
 
-@pytest.mark.full
 def test_the_other_members_accept_writes_during_the_restart(lab3: Lab, tmp_path: Path) -> None:
     """The leadership is handed over, so no client waits for an election timeout."""
     broken(lab3, LOST, "destroyed")
@@ -43,7 +40,6 @@ def test_the_other_members_accept_writes_during_the_restart(lab3: Lab, tmp_path:
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_a_resumed_run_does_not_restart_one_of_two_voters(lab3: Lab, tmp_path: Path) -> None:
     writes = broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": "test_join[etcd-2.example.com] change 1", "how": "before"})

@@ -16,8 +16,6 @@ from requorum.offline.backups.format import list_backups
 from tests.encrypted_backups import new_key
 from tests.installs import PROJECT, build_wheel
 
-pytestmark = pytest.mark.full
-
 CONTROL = "master-0"
 """Unlike the etcd hosts of other labs, a master has Python."""
 SERVICES = "requorum-backup.service requorum-check.service"

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import pytest
-
 from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
@@ -39,7 +37,6 @@ def restore_with_bump(lab: Lab) -> None:
     lab.wait_healthy()
 
 
-@pytest.mark.full
 def test_data_restored_with_a_revision_bump(labs: Labs) -> None:
     """The bump leaves a record without a key, which steps 41 and 45 must not take for a key."""
     lab = labs(release="trixie", v2=True)
@@ -60,7 +57,6 @@ def test_data_restored_with_a_revision_bump(labs: Labs) -> None:
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 def test_a_store_compacted_at_a_deletion(lab3: Lab) -> None:
     """Before 3.4.34 `snapshot status` then reports a revision that has been compacted."""
     writes = written(lab3, 20)
@@ -79,7 +75,6 @@ def test_a_store_compacted_at_a_deletion(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.full
 def test_snapshot_status_fails_on_the_copy(lab3: Lab) -> None:
     """A fake etcdctl crashes on the copied database, and passes everything else to the real one."""
     writes = written(lab3, 20)

@@ -7,14 +7,10 @@ import signal
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from lab.layouts import MEMBER_PIDS
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.killed_runs import started
 from tests.rehearsal.runbook_runs import HANGS, Done, _in_base64, assert_outcome, folders, left_behind, run
-
-pytestmark = pytest.mark.full
 
 SECRET = b"a value that must stay private"
 PAUSE = """

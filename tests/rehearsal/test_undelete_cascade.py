@@ -9,15 +9,11 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION
 from tests.rehearsal.namespaces import APPS, CARTS, SHOP, run_kubectl, send_request
 from tests.rehearsal.runbook_runs import run_installed
-
-pytestmark = pytest.mark.full
 
 STAYS = 15
 """The seconds for which the objects must survive the garbage collector."""

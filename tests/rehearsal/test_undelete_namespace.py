@@ -16,8 +16,6 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
 from tests.rehearsal.conftest import Labs
@@ -33,8 +31,6 @@ from tests.rehearsal.kubeadm_clusters import (
 from tests.rehearsal.namespaces import APPS, CARTS, SHOP, run_kubectl, send_request
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run, run_installed
-
-pytestmark = pytest.mark.full
 
 MANAGER = "kube-controller-manager"
 STAYS = 120

@@ -26,8 +26,6 @@ MEMBER = "/var/lib/etcd/member"
 UNMOUNT = f"mv {MEMBER} /root/on-another-disk"
 MOUNT = f"rm -rf {MEMBER}; mv /root/on-another-disk {MEMBER}"
 
-pytestmark = pytest.mark.full
-
 
 @pytest.mark.parametrize("topology", ["external", "container", "static-pod"])
 def test_a_lone_survivor_boots_without_its_disk(labs: Labs, tmp_path: Path, topology: str) -> None:

@@ -61,12 +61,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], verdict: str = "
 @pytest.mark.parametrize(
     ("release", "rebooted"),
     [
-        pytest.param(
-            release,
-            rebooted,
-            id=f"{release}-{'rebooted' if rebooted else 'serves'}",
-            marks=pytest.mark.full,
-        )
+        pytest.param(release, rebooted, id=f"{release}-{'rebooted' if rebooted else 'serves'}")
         for release in WITH_V2
         for rebooted in (False, True)
     ],
@@ -105,7 +100,6 @@ def snapshotted(lab: Lab) -> list[Write]:
 
 
 @pytest.mark.parametrize("release", list(WITH_V2))
-@pytest.mark.full
 def test_a_wal_that_begins_with_a_snapshot(labs: Labs, release: str) -> None:
     """etcd issue 9890: up to 3.4, etcd cannot start on an `etcdctl backup` of the member's own WAL."""
     lab = lab_of(labs, release)
@@ -121,7 +115,6 @@ def test_a_wal_that_begins_with_a_snapshot(labs: Labs, release: str) -> None:
     ]
 
 
-@pytest.mark.full
 def test_degraded_and_the_wal_begins_with_a_snapshot(labs: Labs) -> None:
     lab = lab_of(labs, "bullseye")
     writes = snapshotted(lab)
@@ -139,7 +132,6 @@ def test_degraded_and_the_wal_begins_with_a_snapshot(labs: Labs) -> None:
 
 
 @pytest.mark.system("v2 data beside v3")
-@pytest.mark.full
 @pytest.mark.parametrize("topology", ["colocated", "container", "static-pod"])
 def test_other_topologies(labs: Labs, topology: str) -> None:
     """A cluster that was upgraded to OpenShift 3.11 has v2 data next to the platform's v3 data."""
@@ -153,7 +145,6 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
     assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["have the same v2 keys"])
 
 
-@pytest.mark.full
 def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
     """A fake etcdctl lacks the command. The copied data is the only backup, and its keys are read and compared."""
     lab = lab_of(labs, "bookworm")
@@ -166,7 +157,6 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
     assert "backup.keys" not in lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("damage", "says"),
     [
@@ -198,7 +188,6 @@ for word; do case $word in --backup-dir=*) to=${{word#*=}};; esac; done
         assert phrase in done.flat, done.output
 
 
-@pytest.mark.full
 def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> None:
     """A fake etcdctl changes one value in what the running member serves."""
     lab = lab_of(labs, "bookworm")
@@ -228,7 +217,6 @@ def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> N
     assert "another" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/after.keys").stdout
 
 
-@pytest.mark.full
 def test_an_uncommitted_deletion_after_a_long_history(labs: Labs) -> None:
     """etcd's event history no longer reaches back to the newest permanent key, but it still includes the deletion."""
     lab = lab_of(labs, "bookworm")
@@ -255,7 +243,6 @@ def test_an_uncommitted_deletion_after_a_long_history(labs: Labs) -> None:
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("step", "change", "verdict"),
     [
@@ -274,7 +261,6 @@ def test_killed_while_the_v2_data_is_backed_up(
     assert not lab.run(SURVIVOR, "ls -d /backup/*.part /backup/etcd-scratch-* 2>/dev/null || true").stdout
 
 
-@pytest.mark.full
 def test_killed_between_the_forced_start_and_the_v2_backup(labs: Labs) -> None:
     """The resumed run backs up the data from before the forced start."""
     lab = lab_of(labs, "bookworm")
@@ -298,7 +284,6 @@ def test_killed_between_the_forced_start_and_the_v2_backup(labs: Labs) -> None:
     assert (done.report.parent / "backup" / f"{SURVIVOR}.example.com-v2-before-force.tar.gz").exists()
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("is_released", [True, False], ids=["released", "current"])
 def test_an_approved_plan_decides_when_the_backup_is_made(labs: Labs, tmp_path: Path, is_released: bool) -> None:
     lab = lab_of(labs, "bookworm")
@@ -311,7 +296,6 @@ def test_an_approved_plan_decides_when_the_backup_is_made(labs: Labs, tmp_path: 
     assert "/app/many/01" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/backup.keys").stdout
 
 
-@pytest.mark.full
 def test_killed_before_the_v2_keys_are_compared_with_the_backup(labs: Labs) -> None:
     """The rerun compares them and finds a planted difference. Once that is accepted, it is only reported."""
     lab = lab_of(labs, "bookworm")
@@ -330,7 +314,6 @@ def test_killed_before_the_v2_keys_are_compared_with_the_backup(labs: Labs) -> N
     assert_served(lab, {})
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "bookworm"])
 def test_degraded_while_an_old_application_writes(labs: Labs, release: str) -> None:
     """With quorum the running member is backed up. No v2 write fails, and every member has all of them."""
@@ -356,7 +339,6 @@ def test_degraded_while_an_old_application_writes(labs: Labs, release: str) -> N
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", list(WITH_V2))
 def test_a_key_is_written_right_before_its_backup(labs: Labs, release: str) -> None:
     """The commit of the last write is not on disk yet, so etcdctl would leave the key out.
@@ -387,7 +369,6 @@ exec /usr/bin/etcdctl.real "$@"
     assert left_behind(lab) == []
 
 
-@pytest.mark.full
 def test_the_v2_api_is_disabled(labs: Labs) -> None:
     """This is the default in etcd 3.4. The v2 API is neither queried nor backed up, and the report says so."""
     lab = labs()
@@ -400,7 +381,6 @@ def test_the_v2_api_is_disabled(labs: Labs) -> None:
     assert "is healthy: successfully committed proposal" in page, "endpoint health"
 
 
-@pytest.mark.full
 def test_both_health_commands_are_reported(labs: Labs) -> None:
     lab = lab_of(labs, "bookworm")
     page = run(lab).report.read_text(encoding="utf-8")
@@ -408,7 +388,6 @@ def test_both_health_commands_are_reported(labs: Labs) -> None:
     assert "is healthy: successfully committed proposal" in page, "endpoint health"
 
 
-@pytest.mark.full
 def test_dry_runs_change_nothing(labs: Labs) -> None:
     lab = lab_of(labs, "bookworm")
     lost(lab)

@@ -24,7 +24,7 @@ def requorum(*arguments: object) -> dict:
     )
 
 
-@pytest.mark.parametrize("topology", ["external", pytest.param("container", marks=pytest.mark.full)])
+@pytest.mark.parametrize("topology", ["external", "container"])
 def test_a_backup_is_started_in_a_sandbox(labs: Labs, s3_url: S3Url, tmp_path: Path, topology: str) -> None:
     lab, key = labs(topology=topology, past=topology == "external"), tmp_path / "key"
     written(lab, 20)

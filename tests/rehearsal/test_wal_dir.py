@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from lab import Lab
 from lab.parallel import in_parallel
 from tests.rehearsal.hazards import LOST, joins_later, leave, leaves_out, tree
@@ -24,7 +22,6 @@ systemctl start --no-block etcd
 """
 
 
-@pytest.mark.full
 def test_a_wal_in_its_own_directory(lab3: Lab) -> None:
     in_parallel(lambda host: lab3.run(host, MOVE), lab3.hosts)
     lab3.wait_healthy()
@@ -47,7 +44,6 @@ def test_a_wal_in_its_own_directory(lab3: Lab) -> None:
     assert all(".wal" in listing for listing in listings)
 
 
-@pytest.mark.full
 def test_an_abort_moves_the_wal_back_to_its_own_directory(lab3: Lab) -> None:
     """The member was removed manually. The run is killed after it moves data and WAL aside, before it adds the host."""
     in_parallel(lambda host: lab3.run(host, MOVE), lab3.hosts)
@@ -67,7 +63,6 @@ def test_an_abort_moves_the_wal_back_to_its_own_directory(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-@pytest.mark.full
 def test_a_wal_disk_inside_the_data_directory(lab3: Lab) -> None:
     """If it were moved aside, the next boot would mount the old WAL over the new one. The advised command fixes that."""
     writes, wal = broken(lab3, LOST, "destroyed"), f"{lab3.record.spec.data_dir}/member/wal"

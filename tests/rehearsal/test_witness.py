@@ -21,8 +21,6 @@ from tests.rehearsal.hazards import LOST, edited, put, reissue_certificates
 from tests.rehearsal.runbook_runs import HANGS, PROJECT, assert_cluster_complete, environment, run
 from tests.releases import check_out
 
-pytestmark = pytest.mark.full
-
 HARMFUL = "c4f00eea"
 START = "setsid /opt/etcd/start.sh > /dev/null 2>&1 &"
 STOP = "kill -- -$(cat /run/etcd.pid)"

@@ -25,13 +25,7 @@ def has_v2() -> bool:
     return not OWN_ETCD or capabilities(Etcd(Path(binaries.directory(OWN_ETCD))).version).has_v2
 
 
-@pytest.mark.parametrize(
-    ("release", "number"),
-    sorted(
-        (pytest.param(RELEASES[n % 3], n, marks=pytest.mark.full) for n in range(TRIALS)),
-        key=lambda one: one.values,
-    ),
-)
+@pytest.mark.parametrize(("release", "number"), sorted((RELEASES[n % 3], n) for n in range(TRIALS)))
 def test_all_hosts_lose_power_and_two_come_back_empty(labs: Labs, tmp_path: Path, release: str, number: int) -> None:
     lab = labs(release=release, v2=has_v2())
     rng = chance("power loss", number)
@@ -39,7 +33,6 @@ def test_all_hosts_lose_power_and_two_come_back_empty(labs: Labs, tmp_path: Path
     recover_under_load(lab, Pattern(lost, "destroyed", all_lose_power=True, lagging=False), rng, tmp_path)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("members", "number"), [(5 if n % 4 == 3 else 3, n) for n in range(TRIALS)])
 def test_acknowledged_writes_in_the_survivors_wal_are_kept(
     labs: Labs, tmp_path: Path, members: int, number: int

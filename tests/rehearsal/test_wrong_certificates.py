@@ -27,8 +27,6 @@ from tests.rehearsal.member_logs import assert_explained
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
 from tests.rehearsal.sabotage import sabotaged
 
-pytestmark = pytest.mark.full
-
 ALL = ("etcd-0", "etcd-1", "etcd-2")
 PAST = timedelta(days=-1)
 INSTALLED = 9

@@ -1,1 +1,1 @@
-"""Tests against a real S3 server on loopback. `tox -e rotating` runs them."""
+"""Tests against a real S3 server on loopback. `tox -e rotating` draws from them."""

@@ -14,7 +14,7 @@ from lab.errors import LabError
 from tests.rehearsal.statefulset.outages import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import User, begins
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 
 @pytest.mark.parametrize("fault", [remove_one, lose_quorum])

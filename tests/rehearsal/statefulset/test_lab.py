@@ -57,7 +57,6 @@ def test_the_writing_client_notices_a_lost_write(deploy: Deploy) -> None:
     assert len(load.missing()) == 3
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(
     ("fault", "message"),
     [
@@ -78,7 +77,6 @@ def test_a_fault_keeps_one_member_down(deploy: Deploy, fault: Callable[[Etcd, in
     assert etcd.read_all(2) == keys
 
 
-@pytest.mark.full
 def test_a_small_volume_fills_up_and_goes_with_its_claim(deploy: Deploy) -> None:
     etcd = deploy(members=1, volume_mib=200)
     volume = etcd.volume(0)
@@ -90,7 +88,6 @@ def test_a_small_volume_fills_up_and_goes_with_its_claim(deploy: Deploy) -> None
     wait.until(lambda: not volume.exists(), "the volume is deleted", within=60)
 
 
-@pytest.mark.full
 def test_the_second_node_can_lose_power(deploy: Deploy) -> None:
     etcd = deploy(nodes=("cp-0", "node-0", "cp-0"))
     keys = etcd.fill()
@@ -102,7 +99,6 @@ def test_the_second_node_can_lose_power(deploy: Deploy) -> None:
     assert etcd.read_all(1) == keys
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("flavour", FLAVOURS)
 def test_tls_and_a_password(deploy: Deploy, flavour: str) -> None:
     etcd = deploy(flavour=flavour, tls=True, password=True)
@@ -110,7 +106,6 @@ def test_tls_and_a_password(deploy: Deploy, flavour: str) -> None:
     assert "Status: true" in etcd.etcdctl(1, "auth", "status").stdout
 
 
-@pytest.mark.full
 def test_the_old_fake_trusts_its_files(deploy: Deploy) -> None:
     etcd = deploy(flavour="bitnami-old")
     before = member_ids(etcd)
@@ -121,7 +116,6 @@ def test_the_old_fake_trusts_its_files(deploy: Deploy) -> None:
     assert len(member_ids(etcd) - before) == 1
 
 
-@pytest.mark.full
 def test_the_old_fake_gets_a_new_id_with_a_new_pod(deploy: Deploy) -> None:
     etcd = deploy(flavour="bitnami-old")
     before = member_ids(etcd)
@@ -133,7 +127,6 @@ def test_the_old_fake_gets_a_new_id_with_a_new_pod(deploy: Deploy) -> None:
     assert member_ids(etcd) - before == {str(stored_id)}
 
 
-@pytest.mark.full
 def test_the_new_fake_rejoins_after_a_removal(deploy: Deploy) -> None:
     etcd = deploy(flavour="bitnami-new")
     before = member_ids(etcd)
@@ -142,7 +135,6 @@ def test_the_new_fake_rejoins_after_a_removal(deploy: Deploy) -> None:
     assert len(member_ids(etcd) - before) == 1
 
 
-@pytest.mark.full
 def test_disaster_recovery_overwrites_newer_data(deploy: Deploy) -> None:
     etcd = deploy(flavour="bitnami-old", disaster_recovery=True)
     saved = etcd.fill()

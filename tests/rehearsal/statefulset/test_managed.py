@@ -11,7 +11,7 @@ from lab.statefulset.flaky_api import FAULTS, flaky_api
 from lab.statefulset.namespace import document
 from tests.rehearsal.statefulset.user import User
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 PROMPT = "To sign in, enter the code"
 LIMITS = {

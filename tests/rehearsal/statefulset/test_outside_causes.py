@@ -12,7 +12,7 @@ from lab.errors import LabError
 from lab.statefulset import Manifest, faults
 from tests.rehearsal.statefulset.user import User
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 
 def assert_refused(user, code):

@@ -11,7 +11,7 @@ from lab import wait
 from lab.statefulset import faults, writing
 from tests.rehearsal.statefulset.user import User
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 
 def test_a_single_damaged_member_keeps_its_users_and_leases(deploy, tmp_path):

@@ -11,10 +11,10 @@ import pytest
 from lab import wait
 from lab.statefulset import faults
 from requorum.audit.integrity.verify import Status
-from tests.rehearsal.released_runs import Release, assert_fully_readable, sampled
+from tests.rehearsal.released_runs import Release, assert_fully_readable, each_release
 from tests.rehearsal.statefulset.outages import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import PROJECT, User, begins
-from tests.releases import NINTH, SEVENTH, SIXTH
+from tests.releases import SEVENTH, SIXTH
 
 pytestmark = pytest.mark.rehearsal
 
@@ -50,7 +50,7 @@ def assert_resumed(user: User, release: Release) -> None:
     assert_fully_readable(killed, release, Status.UNSEALED)
 
 
-@sampled(NINTH, since=SIXTH)
+@each_release(since=SIXTH)
 def test_a_rebuild_that_the_release_began_is_aborted_or_resumed(user: User, release: Release) -> None:
     etcd = user.etcd
     lose_quorum(etcd)
@@ -69,14 +69,14 @@ def test_a_rebuild_that_the_release_began_is_aborted_or_resumed(user: User, rele
     assert_resumed(user, release)
 
 
-@sampled(since=SIXTH)
+@each_release(since=SIXTH)
 def test_a_repair_that_the_release_began_is_resumed(user: User, release: Release) -> None:
     remove_one(user.etcd)
     user.kill(user.recover_until(begins("test_join")))
     assert_resumed(user, release)
 
 
-@sampled(since=SIXTH)
+@each_release(since=SIXTH)
 def test_the_released_steps_restore_a_released_backup_with_todays_library(user: User, release: Release) -> None:
     user.run("backup", "--to=backups")
     [manifest] = user.directory.glob("backups/*/manifest.json")
@@ -87,7 +87,7 @@ def test_the_released_steps_restore_a_released_backup_with_todays_library(user: 
     user.pytest("checks")
 
 
-@sampled(NINTH, since=SEVENTH)
+@each_release(since=SEVENTH)
 def test_the_pods_that_the_release_fenced_are_replaced(deploy, release: Release, tmp_path: Path) -> None:
     """The release is killed once it has set the fence. Today's code finishes that rebuild, and later lifts the fence."""
     etcd = deploy(nodes=("node-0", "node-0", "cp-0"))

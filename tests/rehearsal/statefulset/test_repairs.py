@@ -12,7 +12,7 @@ from lab.errors import LabError
 from lab.statefulset import PASSWORD, faults
 from tests.rehearsal.statefulset.user import User
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 
 def test_two_of_five_are_replaced_under_an_approved_plan_and_with_workers(deploy, tmp_path):

@@ -15,7 +15,7 @@ from lab.statefulset import Etcd, manifests
 from lab.statefulset.namespace import document
 from tests.rehearsal.statefulset.user import User, begins
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 
 def start_fake_patroni(user: User) -> str:

@@ -24,7 +24,7 @@ def allow(etcd, rules):
 
 @pytest.mark.parametrize(
     ("flavour", "figure"),
-    [("plain", "etcd logged"), pytest.param("bitnami-new", "took over 512 ms", marks=pytest.mark.full)],
+    [("plain", "etcd logged"), ("bitnami-new", "took over 512 ms")],
 )
 def test_one_slow_member_of_three_is_named(deploy, tmp_path, flavour, figure):
     etcd = deploy(flavour=flavour)
@@ -52,7 +52,6 @@ def test_one_slow_member_of_three_is_named(deploy, tmp_path, flavour, figure):
         slowness.release_shared_storage(etcd.lab, "cp-0", volume)
 
 
-@pytest.mark.full
 def test_the_printed_commands_make_room(deploy, tmp_path):
     def limit(manifest):
         manifest.set_env(ETCD_QUOTA_BACKEND_BYTES=str(32 << 20))

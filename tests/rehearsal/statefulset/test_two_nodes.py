@@ -47,7 +47,6 @@ def test_a_lost_majority_stays_fenced_until_it_is_replaced(deploy, tmp_path):
     assert [etcd.volume(member).name for member in etcd.members] == volumes
 
 
-@pytest.mark.full
 def test_new_claims_follow_the_spread_constraints(deploy, tmp_path):
     def spread(manifest):
         constraint = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule"}
@@ -65,7 +64,6 @@ def test_new_claims_follow_the_spread_constraints(deploy, tmp_path):
     assert len({etcd.pod(member)["spec"]["nodeName"] for member in etcd.members}) == 2
 
 
-@pytest.mark.full
 def test_a_staged_image_is_not_started(deploy, tmp_path):
     etcd = deploy(members=1, nodes=("cp-0",))
     image = etcd.pod(0)["spec"]["containers"][0]["image"]

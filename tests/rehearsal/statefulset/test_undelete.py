@@ -13,7 +13,7 @@ import pytest
 from lab.statefulset import PASSWORD
 from tests.rehearsal.statefulset.user import User
 
-pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+pytestmark = pytest.mark.rehearsal
 
 SECRET = b"a-confidential-value!"
 

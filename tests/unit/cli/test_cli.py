@@ -17,6 +17,8 @@ from requorum.common import bundle, invocation
 from requorum.common.options import DECISIONS
 from requorum.common.request import Request
 
+pytestmark = pytest.mark.pythons
+
 USAGE = 4
 
 

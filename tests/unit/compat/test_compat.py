@@ -45,6 +45,8 @@ from tests.releases import (
 )
 from tests.unit.compat.released_steps import Checker
 
+pytestmark = pytest.mark.always
+
 COLLECTED = {
     FIRST: 88,
     SECOND: 118,

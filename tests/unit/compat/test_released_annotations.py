@@ -17,6 +17,8 @@ from tests.releases import RELEASES, SEVENTH, SIXTH, check_out
 from tests.unit.compat.stored_values import assert_keeps
 from tests.unit.statefulset.builders import workload
 
+pytestmark = pytest.mark.slow
+
 # The release runs this. No field has its default, so a field that is no longer read makes a difference.
 WRITER = """
 import json, os, typing

@@ -14,6 +14,8 @@ import pytest
 
 from lab import cli, example
 
+pytestmark = pytest.mark.always
+
 PROJECT = Path(__file__).parents[3]
 PRIVATE = re.compile(rb"PRIVATE KEY-----(\s|\\n)+[\w+/]{40}|/home/\w|site-packages|venv")
 

@@ -6,6 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.always
+
 PROJECT = Path(__file__).parents[3]
 COMMAND = "pytest tests/rehearsal -m hazard"
 

@@ -10,6 +10,8 @@ from requorum.etcd.storage.bootstrap import EVERY, BootstrapDetector
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number, read_log
 from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
+pytestmark = pytest.mark.slow
+
 
 def text(tag: int, value: bytes) -> bytes:
     return number(tag << 3 | 2) + number(len(value)) + value

@@ -15,6 +15,8 @@ import pytest
 from tests.fuzz.mutations import Mutator
 from tests.fuzz.targets import TARGETS
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = {"bbolt": 200, "wal": 150, "snap": 500, "protobuf": 400, "inspect": 80, "rescue": 100}
 
 

@@ -16,6 +16,8 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, segments, unpack
 
+pytestmark = pytest.mark.slow
+
 KEEPS_THE_OLD = ("3.2.32", "3.3.25", "3.4.23")
 RAN = ("ran", "scaled")
 

@@ -15,6 +15,8 @@ from requorum.etcd.storage.wal.segment import crc32c
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number, read_log
 from tests.unit.hosts.facts.samples import SEGMENTS, VERSIONS, Sample, segments
 
+pytestmark = pytest.mark.slow
+
 
 @cache
 def recorded(version: str, member: str) -> tuple[tuple[str, bytes], ...]:

@@ -17,6 +17,8 @@ from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
 from tests.unit.etcd.wal_writer import FIRST, Writer, number, read_entries
 from tests.unit.hosts.facts.samples import VERSIONS, Sample
 
+pytestmark = pytest.mark.slow
+
 NUMBERS = (
     0,
     1,

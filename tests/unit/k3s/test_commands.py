@@ -34,6 +34,8 @@ from tests.unit.safeguards.hazards import (
 )
 from tests.unit.safeguards.situation import Situation
 
+pytestmark = pytest.mark.slow
+
 
 class Servers(FakeK3s):
     def blocks(self, name):

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.pythons
+
 
 def test_the_report_renderer_is_not_imported_at_startup() -> None:
     script = "import sys, requorum.plugin.activation; sys.exit('requorum.audit.report.render' in sys.modules)"

@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 PROJECT = Path(__file__).parents[3]
 CORE = ("common", "etcd", "inventory", "audit", "remote", "offline", "run", "plugin")
 PURE = (

@@ -7,6 +7,10 @@ import re
 from importlib import import_module
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.pythons
+
 PROJECT = Path(__file__).parents[3]
 LIBRARY = sorted(PROJECT.glob("requorum/**/*.py"))
 TAKES_A_PATTERN = re.compile(r"re\.(compile|search|match|fullmatch|split|findall|finditer|subn?)")

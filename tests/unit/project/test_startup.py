@@ -22,6 +22,8 @@ from requorum.k3s import api as k3s_api
 from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
 from requorum.statefulset import api as statefulset_api
 
+pytestmark = pytest.mark.pythons
+
 PROJECT = Path(__file__).parents[3]
 
 PLAIN_RECOVERY = """

@@ -17,6 +17,8 @@ from _pytest.mark.expression import Expression
 from tests import own_etcd, tiers
 from tests.releases import PROJECT, RELEASES
 
+pytestmark = pytest.mark.always
+
 COLLECT = """
 import json, pathlib, sys, pytest
 
@@ -24,7 +26,7 @@ class Recorder:
     def pytest_collection_finish(self, session):
         tests = {}
         for test in session.items:
-            tests[test.nodeid] = {marker.name: marker.kwargs.get("group") for marker in test.iter_markers()}
+            tests[test.nodeid] = [marker.name for marker in test.iter_markers()]
         pathlib.Path(sys.argv[1]).write_text(json.dumps(tests))
 
 sys.exit(pytest.main(["tests", "--collect-only", "--strict-markers", "-qq"], plugins=[Recorder()]))
@@ -46,11 +48,10 @@ ALWAYS_REHEARSED = {
 @dataclass(frozen=True)
 class Collected:
     name: str
-    markers: dict[str, int | None]
-    """The name of each marker, and its argument `group`."""
+    markers: list[str]
 
-    def has_marker(self, marker: str, group: int | None = None) -> bool:
-        return marker in self.markers and group in (None, self.markers[marker])
+    def has_marker(self, marker: str) -> bool:
+        return marker in self.markers
 
 
 @pytest.fixture(scope="module")
@@ -70,63 +71,59 @@ def read_setting(section: str, key: str) -> str:
     return re.sub(r"\{\[(.+?)\](\w+)\}", lambda reference: read_setting(*reference.groups()), text)
 
 
-def select(tests: list[Collected], environment: str, group: int = 1) -> list[str]:
+def select(tests: list[Collected], environment: str) -> list[str]:
     """Return the tests that the commands of a tox environment run."""
-    commands = read_setting(f"testenv:{environment}", "commands").replace("{env:REQUORUM_GROUP:1}", str(group))
+    commands = read_setting(f"testenv:{environment}", "commands")
     selected = []
     for arguments in re.findall(r"python -m pytest (.+)", commands):
         words = shlex.split(arguments)
-        paths = tuple(word for word in words if word.startswith("tests"))
-        ignored = tuple(re.findall(r"--ignore=(\S+)", arguments))
+        paths = tuple(word for word in words if word.startswith("tests/"))
         expression = Expression.compile(words[words.index("-m") + 1])
         for test in tests:
-            is_collected = test.name.startswith(paths) and not test.name.startswith(ignored)
-            if is_collected and expression.evaluate(test.has_marker):
+            if test.name.startswith(paths) and expression.evaluate(test.has_marker):
                 selected.append(test.name)
     return selected
 
 
 @pytest.fixture(scope="module")
-def runs(tests: list[Collected]) -> list[list[str]]:
-    """The tests of a CI run, for each group."""
-    first_steps = select(tests, "quick") + select(tests, "py{310,315}")
-    return [first_steps + select(tests, "ci", group) for group in tiers.GROUPS]
+def in_every_run(tests: list[Collected]) -> list[str]:
+    return select(tests, "quick") + select(tests, "py{310,315}") + select(tests, "ci")
 
 
 def test_every_test_is_in_one_tier(tests: list[Collected]) -> None:
-    assert [test for test in tests if len(test.markers.keys() & set(tiers.TIERS)) != 1] == []
+    assert [test for test in tests if len(set(test.markers) & set(tiers.TIERS)) != 1] == []
 
 
-def test_no_run_has_a_test_twice(runs: list[list[str]]) -> None:
-    for run in runs:
-        assert [name for name, count in Counter(run).items() if count > 1] == []
+def test_ci_can_run_each_test_once_unless_it_is_on_request(tests: list[Collected], in_every_run: list[str]) -> None:
+    expected = [test.name for test in tests if not test.has_marker("on_request")]
+    assert Counter(in_every_run + select(tests, "rotating")) == Counter(expected)
 
 
-def test_only_tests_marked_full_are_in_no_run(tests: list[Collected], runs: list[list[str]]) -> None:
-    assert set().union(*runs) == {test.name for test in tests if not test.has_marker("full")}
+def test_no_round_of_a_kill_matrix_is_drawn(tests: list[Collected]) -> None:
+    drawn = [name for name in select(tests, "rotating") if "test_kill_matrix" in name]
+    assert [name for name in drawn if "::test_recorded_points_match" not in name] == []
 
 
-def test_every_run_has_every_unit_and_plugin_test(tests: list[Collected], runs: list[list[str]]) -> None:
+def test_every_run_has_every_unit_and_plugin_test(tests: list[Collected], in_every_run: list[str]) -> None:
     expected = {test.name for test in tests if test.name.startswith(("tests/unit/", "tests/plugin/"))}
-    for run in runs:
-        assert expected - set(run) == set()
+    assert expected - set(in_every_run) == set()
 
 
-def test_every_run_has_the_main_rehearsals(runs: list[list[str]]) -> None:
-    for run in runs:
-        for subject, rehearsal in ALWAYS_REHEARSED.items():
-            assert any(name.startswith(f"tests/rehearsal/{rehearsal}") for name in run), subject
+def test_every_run_has_the_main_rehearsals(in_every_run: list[str]) -> None:
+    for subject, rehearsal in ALWAYS_REHEARSED.items():
+        assert any(name.startswith(f"tests/rehearsal/{rehearsal}") for name in in_every_run), subject
+
+
+def test_plain_tox_has_the_safeguards(tests: list[Collected]) -> None:
+    safeguards = {test.name for test in tests if test.name.startswith("tests/unit/safeguards/")}
+    assert safeguards
+    assert safeguards <= set(select(tests, "quick"))
 
 
 def test_the_tests_for_a_users_own_etcd_exist(tests: list[Collected]) -> None:
     names = {test.name for test in tests}
     files = {name.partition("::")[0] for name in names}
     assert {f"tests/{name}" for name in own_etcd.TESTS.values()} - names - files == set()
-
-
-def test_one_command_runs_all_groups(tests: list[Collected], runs: list[list[str]]) -> None:
-    in_every_run = set(runs[0]).intersection(*runs)
-    assert set(select(tests, "rotating")) == set().union(*runs) - in_every_run
 
 
 def test_plain_tox_has_one_recovery_and_no_browser(tests: list[Collected]) -> None:
@@ -136,10 +133,6 @@ def test_plain_tox_has_one_recovery_and_no_browser(tests: list[Collected]) -> No
         assert "playwright" not in (PROJECT / file).read_text(encoding="utf-8"), file
 
 
-def test_ci_chooses_from_all_groups() -> None:
-    assert f"\nGROUP_COUNT={len(tiers.GROUPS)}\n" in (PROJECT / ".ci/run").read_text(encoding="utf-8")
-
-
-def test_the_listed_files_exist() -> None:
-    for pattern in (*tiers.STARTS_PROGRAMS, *tiers.SLOWEST, *tiers.DEPENDS_ON_PYTHON, *tiers.SECONDS_PER_TEST):
-        assert list(PROJECT.glob(pattern)), pattern
+def test_the_listed_directories_exist() -> None:
+    for directory in tiers.TIER_OF_DIRECTORY:
+        assert (PROJECT / directory).is_dir(), directory

@@ -21,6 +21,8 @@ from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
 from tests.unit.builders import facts, name
 from tests.unit.local_shell import LocalShell
 
+pytestmark = pytest.mark.always
+
 STEP = "test_step[etcd-0.example.com]"
 
 

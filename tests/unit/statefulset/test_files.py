@@ -11,6 +11,8 @@ from requorum.remote import RemoteError
 from requorum.statefulset.data.copies import Directories, list_volume
 from tests.unit.statefulset.trees import read_tree, write_tree
 
+pytestmark = pytest.mark.always
+
 
 class StagedVolume:
     """A volume with old data and Bitnami's files, and with restored data beside them."""

@@ -43,6 +43,8 @@ from tests.unit.statefulset.builders import (
 )
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 
+pytestmark = pytest.mark.slow
+
 TIMEOUT = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
 BALANCER = "rpc error: code = DeadlineExceeded desc = latest balancer error: "
 CRUN = "executable file `sh` not found in $PATH: No such file or directory"

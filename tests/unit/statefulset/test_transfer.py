@@ -10,6 +10,8 @@ from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.data.copies import Directories, fetch_volume, list_volume
 from tests.unit.statefulset.trees import read_tree, write_tree
 
+pytestmark = pytest.mark.always
+
 BLOCK = 256
 FILES = {
     "member/snap/db": b"first\nsecret value\n",

@@ -14,6 +14,8 @@ from requorum.audit.integrity import sign
 from requorum.audit.integrity.sign import SigningError, choose_signer, signed_by
 from tests.unit.audit.sealed_runs import make_key
 
+pytestmark = pytest.mark.always
+
 
 @pytest.fixture(autouse=True)
 def no_prompt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:

@@ -28,6 +28,8 @@ from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
 from tests.unit.hosts.facts.samples import Sample
 
+pytestmark = pytest.mark.always
+
 Command = Callable[..., tuple[int, str]]
 
 

@@ -17,6 +17,8 @@ from requorum.audit.report.allure_page import AllureError, without_network, writ
 from requorum.audit.report.render import read_report, write_all
 from tests.unit.audit import journals
 
+pytestmark = pytest.mark.always
+
 BROWSER_TIMEOUT_MS = 180_000
 """A first start of Chromium reads it from disk, while the other test workers keep the cores busy."""
 

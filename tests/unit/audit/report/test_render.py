@@ -34,6 +34,8 @@ from tests.unit.audit.journals import (
 from tests.unit.audit.report.pages import RUNS, Page
 from tests.unit.audit.sealed_runs import contents, write_run
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[4]
 
 

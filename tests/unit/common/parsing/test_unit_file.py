@@ -17,6 +17,8 @@ from requorum.etcd.config.traced import plain
 from requorum.etcd.config.unit import UnitSource
 from tests.unit.common.parsing import real_systemd
 
+pytestmark = pytest.mark.slow
+
 HEAD = "[Unit]\nDefaultDependencies=no\nSuccessAction=exit\n[Service]\nType=oneshot\nRemainAfterExit=yes\n"
 PIECES = [
     "x",

@@ -20,6 +20,8 @@ from tests.unit.histories import Entry, State, electable, recoveries, states, wa
 from tests.unit.hosts.diagnosis.messages import with_starts
 from tests.unit.worlds import DOWN, LOST, RUNNING, STOPPED_AND_LOST, UNREACHABLE, Quorums, World, survey, world, worlds
 
+pytestmark = pytest.mark.slow
+
 Surveyed = Mapping[str, "HostFacts | UnreachableHost"]
 
 

@@ -15,6 +15,8 @@ from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.launchers.facts import process
 from tests.unit.local_shell import variables_of
 
+pytestmark = pytest.mark.always
+
 MOUNTS = Path("/proc/self/mountinfo")
 
 

@@ -17,6 +17,8 @@ from requorum.run.verdict import Verdict
 from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, survey
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 
+pytestmark = pytest.mark.slow
+
 SERVER = "ETCD_CERT_FILE=/s.crt\nETCD_KEY_FILE=/s.key\n"
 PEER = "ETCD_PEER_CERT_FILE=/p.crt\nETCD_PEER_KEY_FILE=/p.key\nETCD_PEER_TRUSTED_CA_FILE=/p-ca.crt\n"
 CA = "ETCD_TRUSTED_CA_FILE=/ca.crt\n"

@@ -31,6 +31,8 @@ from tests.unit.hosts.operations.wal_disk import disk as disk
 from tests.unit.hosts.operations.wal_disk import shell as shell
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
 
+pytestmark = pytest.mark.always
+
 BACKUP = PurePosixPath("/backup")
 
 

@@ -34,6 +34,8 @@ from tests.unit.hosts.diagnosis.preflight.sized_members import GIB, of_size
 from tests.unit.hosts.recovery.fixtures.aborting_run import aborting
 from tests.unit.local_shell import LocalShell, stand_in
 
+pytestmark = pytest.mark.always
+
 SECRET = "hunter2-s3cret"
 ALL = ",".join(f"m{n}={peer(n)}" for n in range(3))
 BACKUP = PurePosixPath("/backup")

@@ -16,7 +16,10 @@ from tests.unit.hosts.launchers.runtimes.hardened_host import HARDENED
 from tests.unit.hosts.launchers.runtimes.versioned_images import CONTAINER_HOST
 from tests.unit.local_shell import LocalShell, stand_in
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")
+pytestmark = [
+    pytest.mark.always,
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems"),
+]
 
 
 def failures(directory: Path, host: HostFacts, fault: str) -> dict[str, str]:

@@ -14,7 +14,7 @@ from tests.unit.etcd.wal_writer import Writer
 from tests.unit.hosts.survey.wal_host import DB, Member
 from tests.unit.local_shell import stand_in
 
-pytestmark = pytest.mark.skipif(not shutil.which("perl"), reason="needs Perl")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("perl"), reason="needs Perl")]
 
 
 def put(key, value):

@@ -22,6 +22,8 @@ from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries, snap_file
 from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, Sample, segments, unpack
 from tests.unit.local_shell import LocalShell
 
+pytestmark = pytest.mark.always
+
 
 def member(version: str, directory: Path) -> HostFacts:
     sample = Sample(version)

@@ -17,6 +17,8 @@ from tests.unit.builders import emptied, machine, name
 from tests.unit.local_shell import LocalShell, stand_in
 from tests.unit.pods import pod_unit
 
+pytestmark = pytest.mark.always
+
 
 @pytest.mark.parametrize(
     ("is_active", "seconds", "expected"),

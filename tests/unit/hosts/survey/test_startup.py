@@ -13,6 +13,8 @@ from tests.unit.etcd.wal_writer import Writer, field, number, snap_file
 from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 
+pytestmark = pytest.mark.slow
+
 NAME, GOOD = snap_file(120, 2)
 _WITH_STORE = b"\x0a" + number(99_000) + b"v" * 99_000 + GOOD[-10:]
 LARGE = field(1, crc32c(_WITH_STORE)) + b"\x12" + number(len(_WITH_STORE)) + _WITH_STORE

@@ -27,6 +27,8 @@ from tests.unit.builders import name
 from tests.unit.etcd.wal_writer import Writer, read_entries
 from tests.unit.hosts.survey.counted_host import SAMPLE, Counted, deaf, printed
 
+pytestmark = pytest.mark.always
+
 EVERY = {"conf", *commands("/backup")}
 DISCOVERY = {"discovery"}
 

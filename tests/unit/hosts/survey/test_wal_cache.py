@@ -19,6 +19,8 @@ from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.hosts.survey.wal_host import DB, Member
 from tests.unit.local_shell import stand_in
 
+pytestmark = pytest.mark.always
+
 
 @pytest.fixture
 def member(tmp_path: Path) -> Member:

@@ -22,6 +22,8 @@ from requorum.offline.backups.stores.s3_client import QUICK, S3Client
 from requorum.run.backup.newest import inspect_newest_backup
 from tests.unit.offline.backups.stored_backups import inventory
 
+pytestmark = pytest.mark.slow
+
 URL = S3Url("bucket", "etcd")
 SECRET = "hunter2"
 

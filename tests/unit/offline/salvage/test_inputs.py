@@ -23,6 +23,8 @@ from tests.encrypted_backups import encrypt_backup, new_key
 from tests.unit.hosts.facts.samples import Sample
 from tests.unit.run.snapshots.snapshot_files import GOOD, WIDE, backup
 
+pytestmark = pytest.mark.slow
+
 SAMPLE = Sample("3.5.16")
 DB, SNAPSHOT = SAMPLE.db("m0"), SAMPLE.snapshot()
 SEGMENT, WAL = next((name, data[: 3 << 20]) for name, data in SAMPLE.segments("m0"))

@@ -39,6 +39,8 @@ from tests.unit.run.snapshots.snapshot_files import (
     zipped,
 )
 
+pytestmark = pytest.mark.slow
+
 LOW, HIGH = sorted((GOOD, WIDE), key=lambda content: read_image(content).revision)
 
 

@@ -18,6 +18,8 @@ from tests.unit.builders import healthy, members, name, names, survey
 from tests.unit.hosts.clients.ansible.ansible_machine import ALONE, BEFORE, Machine, apply, remove_hosts
 from tests.unit.hosts.diagnosis.preflight.certified_hosts import SIGNS
 
+pytestmark = pytest.mark.always
+
 
 def listing(*numbers: int) -> SimpleNamespace:
     """Return a cluster whose survivor lists these members."""

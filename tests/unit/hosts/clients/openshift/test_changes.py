@@ -18,6 +18,8 @@ from requorum.run.change import ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
+pytestmark = pytest.mark.always
+
 EVENT = """printf '{"type":"%s","object":%s}\\n'"""
 """Shell that prints a watch event of a type for an object."""
 

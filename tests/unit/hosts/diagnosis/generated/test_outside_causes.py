@@ -23,6 +23,8 @@ from tests.unit.hosts.diagnosis.generated.model import CAUSES, CIRCUMSTANCES, Wo
 from tests.unit.hosts.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
 from tests.unit.hosts.diagnosis.generated.properties import Violations, check, drawn, is_whole, kept_writes
 
+pytestmark = pytest.mark.slow
+
 NAMES = {
     "bad-flag": journals.FLAG,
     "no-memory": "memory limit",

@@ -18,6 +18,8 @@ from tests.unit.hosts.diagnosis.generated.model import OBSTACLES, World
 from tests.unit.hosts.diagnosis.generated.outside_states import SPREADS, commands, decode_outside_state
 from tests.unit.hosts.diagnosis.generated.properties import GIVES_UP, Violations, check, drawn
 
+pytestmark = pytest.mark.slow
+
 NAMES = {"leak": "limit on open files (1024)", "firewall": "does not serve clients at", "mystery": "cause is unknown"}
 
 

@@ -20,6 +20,8 @@ from requorum.hosts.facts.network.peers import Outcome
 from requorum.hosts.launchers.facts.process import Process
 from tests.unit.builders import conf
 
+pytestmark = pytest.mark.always
+
 PROCESS = Process(1, 0, ("etcd",), {})
 LISTEN = "import socket\ns = socket.create_server(('127.0.0.1', 0))\nprint(s.getsockname()[1], flush=True)\n"
 ANSWER = "while True:\n c = s.accept()[0]\n c.recv(4096) and c.send(b'HTTP/1.0 200 OK\\r\\n\\r\\n')\n c.close()"

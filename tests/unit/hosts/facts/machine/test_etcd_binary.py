@@ -24,6 +24,8 @@ from requorum.hosts.launchers.facts.runtime import (
     TOOLS_IMAGE,
 )
 
+pytestmark = pytest.mark.always
+
 CONTAINER = "/etc/systemd/system/etcd_container.service"
 UNIT = "/usr/bin/etcd"
 OTHER = "/usr/local/bin/etcd"

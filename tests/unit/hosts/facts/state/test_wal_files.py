@@ -14,6 +14,8 @@ from requorum.hosts.storage.wal_cache import Segment, WalCopy
 from requorum.remote.transfer import received
 from tests.unit.local_shell import LocalShell, stand_in
 
+pytestmark = pytest.mark.always
+
 
 def sent(folder: Path, newest: int = 2) -> bytes:
     target = folder.parent / "sent"

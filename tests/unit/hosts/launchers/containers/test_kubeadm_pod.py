@@ -31,6 +31,8 @@ from tests.unit.kubeadm_manifest import HOME, MANIFEST, parsed, with_arguments
 from tests.unit.local_shell import stand_in
 from tests.unit.pods import pod_unit
 
+pytestmark = pytest.mark.always
+
 BOUND = preamble.variables(parsed(), KUBELET)
 PACKAGED = {
     "/lib/systemd/system/etcd.service": unit(

@@ -19,6 +19,8 @@ from requorum.hosts.launchers.facts.observed import parse_record
 from requorum.remote.recording import recorded_output
 from tests.unit.hosts.launchers.discovery.observing import FakeRemote, as_flags, look
 
+pytestmark = pytest.mark.always
+
 CLUSTER = "m0=http://192.0.2.10:2380,m1=http://192.0.2.1:2380"
 
 

@@ -10,6 +10,8 @@ import pytest
 from requorum.hosts.launchers.discovery.emptied_facts import search_data
 from tests.unit.local_shell import LocalShell, stand_in
 
+pytestmark = pytest.mark.always
+
 RECORDED = Path(__file__).parents[2] / "facts/recorded/3.5.16/m0"
 SEGMENT = "0000000000000000-0000000000000000.wal"
 

@@ -24,6 +24,8 @@ from tests.unit.hosts.launchers.facts.discoveries import SYSTEM
 from tests.unit.hosts.launchers.facts.supervised_member import SETTINGS, SUPERVISOR
 from tests.unit.local_shell import stand_in
 
+pytestmark = pytest.mark.slow
+
 GROUP = "/system.slice/docker-id-pg.scope"
 VARIABLES = ["ETCD_LISTEN_PEER_URLS=http://127.0.0.1:1"]
 

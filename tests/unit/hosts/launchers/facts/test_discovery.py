@@ -22,6 +22,8 @@ from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.local_shell import stand_in
 
+pytestmark = pytest.mark.always
+
 OTHER = unit("ExecStart=/usr/bin/etcd --name=events --data-dir=/var/lib/events")
 
 

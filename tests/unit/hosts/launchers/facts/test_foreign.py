@@ -20,6 +20,8 @@ from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.hosts.launchers.facts.foreign_hosts import add_container, service
 
+pytestmark = pytest.mark.always
+
 ROOT = Path(__file__).parents[5]
 BITNAMI = ["/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh"]
 

@@ -25,6 +25,8 @@ from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, error_o
 from tests.unit.hosts.launchers.facts.supervised_member import SETTINGS, SUPERVISOR
 from tests.unit.local_shell import stand_in
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def host(tmp_path_factory: pytest.TempPathFactory) -> FakeSystemdHost:

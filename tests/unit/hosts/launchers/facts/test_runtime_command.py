@@ -23,6 +23,8 @@ from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.hosts.launchers.facts.service import FENCE, MANAGER, Unit
 from requorum.hosts.launchers.runtimes.registry import parse_unit
 
+pytestmark = pytest.mark.always
+
 TEXT = pods.etcd_manifest(Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0"))
 CONTAINER = "/etc/systemd/system/etcd_container.service"
 SYSTEMCTL = r"""

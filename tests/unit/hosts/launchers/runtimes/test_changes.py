@@ -35,6 +35,8 @@ from tests.unit.hosts.launchers.runtimes.rooted_shell import HOST, Rooted, sha25
 from tests.unit.local_shell import stand_in, variables_of
 from tests.unit.pods import POD, pod_unit
 
+pytestmark = pytest.mark.always
+
 NODE = "origin-node.service"
 TEXT = "# a comment\nETCD_NAME=m0"
 

@@ -18,6 +18,8 @@ from requorum.run.change import ChangeFailedError
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, Said
 
+pytestmark = pytest.mark.always
+
 HOME, PARKED, ASIDE = KUBEADM.places
 KUBELET = "kubelet.service"
 STOP, START = StopPod("m0", KUBELET, 2380), RunPod("m0", KUBELET)

@@ -13,7 +13,10 @@ from requorum.hosts.launchers.runtimes.image_tools import ExtractTools, RemoveTo
 from tests.unit.hosts.launchers.runtimes.hardened_host import HARDENED
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")
+pytestmark = [
+    pytest.mark.always,
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems"),
+]
 
 
 def run_hardened(directory: Path, script: str) -> Said:

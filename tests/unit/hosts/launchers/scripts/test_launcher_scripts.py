@@ -17,6 +17,8 @@ from tests.unit.builders import conf, emptied
 from tests.unit.hosts.diagnosis.observed_members import DOCKER, observed
 from tests.unit.local_shell import LocalShell, stand_in
 
+pytestmark = pytest.mark.slow
+
 DELETING = {
     "on error": 'etcd || rm -rf "${DATA:?}"/*',
     "by exit code": 'etcd\ncode=$?\nif [ "$code" -ne 0 ]; then\n  rm -r -f -- $DATA/member\nfi',

@@ -27,6 +27,8 @@ from tests.unit.hosts.facts.samples import VERSIONS, Sample
 from tests.unit.hosts.procedures.backup.backup_world import SAMPLE, FakeRemote, World
 from tests.unit.hosts.procedures.backup.backup_world import world as world
 
+pytestmark = pytest.mark.always
+
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_follower_writes_the_snapshot(world: World, capsys: pytest.CaptureFixture[str], version: str) -> None:

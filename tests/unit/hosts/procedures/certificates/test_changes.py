@@ -27,6 +27,8 @@ from tests.unit.ca_folder import JOINER, NAMES, SIGNER, Place, make
 from tests.unit.hosts.procedures.certificates.installs import ASIDE, CA_FILE, CERT, KEY, install, prepare_signed
 from tests.unit.local_shell import stand_in
 
+pytestmark = pytest.mark.always
+
 
 @pytest.fixture
 def place(tmp_path: Path) -> Place:

@@ -27,6 +27,8 @@ from tests.unit.cluster_pki import ROOT, make_leaf
 from tests.unit.hosts.procedures.certificates.kubeadm_node import PKI, SETTINGS, Node
 from tests.unit.made_certificates import encoded
 
+pytestmark = pytest.mark.always
+
 
 @pytest.fixture
 def signer(tmp_path: Path) -> Node:

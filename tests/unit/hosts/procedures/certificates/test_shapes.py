@@ -15,6 +15,8 @@ from tests.unit.builders import inventory, recovery_marker
 from tests.unit.cluster_pki import ISSUING, ROOT, make_ca, make_leaf
 from tests.unit.hosts.procedures.certificates.shapes import SEPARATE, Member, check_content_is_kept
 
+pytestmark = pytest.mark.always
+
 
 def as_peer(settings):
     return {f"peer-{setting}": file for setting, file in settings.items()}

@@ -19,6 +19,8 @@ from tests.unit.builders import conf, name, stopped, survey
 from tests.unit.hosts.facts.samples import RECORDED, VERSIONS, Sample, unpack
 from tests.unit.local_shell import LocalShell
 
+pytestmark = pytest.mark.always
+
 
 def compare(directory: Path, sample: Sample, image: bytes) -> HostFacts:
     """Return the facts of the sample's first member, for a snapshot with this content."""

@@ -37,6 +37,8 @@ from tests.unit.builders import healthy, name
 from tests.unit.local_shell import LocalShell
 from tests.unit.remote.loopback_sshd import becomes_true
 
+pytestmark = pytest.mark.always
+
 HOST = name(0)
 ARCHIVE = f"backup/{HOST}-data.tar.gz"
 
