@@ -145,7 +145,7 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
 
 def _diagnose_undelete(run: StatefulSetRun) -> Diagnosis:
     undelete = Undelete(run)
-    run.diagnosis = undelete.judge(
+    run.diagnosis = undelete.give_own_verdict(
         lambda: diagnose_statefulset(run.survey, run.inventory.decisions, run.inspector, run.name, run.mode)
     )
     diagnosis = undelete.diagnose(run.diagnosis)

@@ -93,4 +93,4 @@ def test_the_snapshot_of_a_busy_member_passes_its_trial(etcds: list[Etcd], folde
         read_file(tmp_path / "db", "db")
     (tmp_path / "busy.db").write_bytes(pages + hashlib.sha256(pages).digest())
     etcd = find_etcd(str(etcds[-1].folder / "etcd"), PathAdvice(()))
-    etcd.try_out(read_file(tmp_path / "busy.db", "busy.db"))
+    etcd.verify_snapshot(read_file(tmp_path / "busy.db", "busy.db"))

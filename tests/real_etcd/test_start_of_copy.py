@@ -6,7 +6,7 @@ import shutil
 from dataclasses import replace
 
 from requorum.etcd.storage.data_dir import DataDir, Trial
-from requorum.hosts.procedures.start.trial import try_copies
+from requorum.hosts.procedures.start.trial import start_copies
 from requorum.hosts.survey.surveyor import Surveyor
 from tests.real_etcd.tail_cluster import Cluster, Etcd, b64
 from tests.real_etcd.tail_host import LocalHost, facts_of
@@ -17,7 +17,7 @@ def trial_of(etcd, data, version, written_by=None):
     facts, db = facts_of(data), replace(builders.data(0).db, cluster_version=written_by or version)
     facts = replace(facts, data=DataDir(None, db, ""), machine=replace(facts.machine, etcd_version=version))
     surveyor = Surveyor({facts.name: LocalHost(etcd)}, f"{data}.backup/new")
-    trial = try_copies(surveyor, [facts])[facts.name].data.trial
+    trial = start_copies(surveyor, [facts])[facts.name].data.trial
     assert not data.with_suffix(".backup").exists()
     return trial
 

@@ -1,7 +1,7 @@
 """The extension point for what a run does to a cluster.
 
-A procedure is a view of a run and has no state of its own. It never changes the run. What it finds goes into its plan in
-the diagnosis, which the workers receive.
+A procedure is a view of a run and has no state of its own. What it finds goes into its plan in the diagnosis, which the
+workers receive. `decision.py` shows in which order the hooks may change that diagnosis.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from requorum.run.description import Description
 class Procedure(Description[Run]):
     """A procedure on hosts, with its part in the diagnosis. Its steps are in runbook/."""
 
-    def knowing(self, diagnosis: HostDiagnosis) -> Procedure:
+    def with_diagnosis(self, diagnosis: HostDiagnosis) -> Procedure:
         """Return this procedure for a view of the run that has this diagnosis."""
         other = copy(self)
         other.run = self.run.with_diagnosis(diagnosis)
         return other
 
-    # Asked of every procedure. One that is not concerned adds nothing.
+    # Asked of every procedure, in this order. One that is not concerned adds nothing.
 
     def prepare(self) -> None:
         """Start any work that can overlap with the survey."""
@@ -34,29 +34,41 @@ class Procedure(Description[Run]):
         """Return how hosts get back the configuration that they have lost, if this procedure knows a way."""
         return ""
 
-    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis | None:
-        """Return this procedure's own verdict, if it has one. `ordinary` computes that of a recovery."""
+    def give_own_verdict(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis | None:
+        """Return a diagnosis to use instead of the ordinary one, which `ordinary` computes. The first answer counts."""
         return None
 
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
-        """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles."""
+        """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles.
+
+        This is the last hook that may choose the verdict, the survivor or the roles of a run that acts.
+        """
         return diagnosis
 
-    def watch(self) -> HostDiagnosis | None:
-        """Observe the hosts after the decision, and return a refusal if the surveyed state does not last."""
-        return None
+    def survey_copies(self) -> bool:
+        """Add to the run's survey what etcd shows on a copy of the data. Return whether to give the verdict again.
 
-    def try_copies(self) -> bool:
-        """Add to the survey what only etcd can tell, on a copy. Unlike `try_out`, this precedes a refusal too."""
+        Only `requorum recover` calls this, even if it would refuse.
+        """
         return False
 
-    def try_out(self) -> bool:
-        """Do the costly work on copies that a recovery needs before its confirmation. Return whether to diagnose again."""
+    def replay_wal(self) -> bool:
+        """Replay a WAL in a sandbox, if the confirmation needs the result. Return whether to give the verdict again.
+
+        Only `requorum recover` calls this, and only if the verdict lets it act.
+        """
         return False
 
     def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
-        """Return the final diagnosis with this procedure's decisions, from which the marker is made."""
+        """Return the diagnosis with this procedure's plan and obstacles. The marker is made from the result.
+
+        Keep the verdict and the survivor, because the earlier procedures have planned with them.
+        """
         return diagnosis
+
+    def refuse_if_unstable(self) -> HostDiagnosis | None:
+        """Watch the hosts after the decision. If the surveyed state does not last, return a refusal to replace it."""
+        return None
 
     @abstractmethod
     def applies(self) -> bool:

@@ -2,6 +2,25 @@
 
 Invariant: nothing here changes the run or a host. Each procedure is asked about a view of the run, and answers with a
 diagnosis. So the same functions can tell what another request would lead to.
+
+The diagnosis passes through these stages. Each may refuse, and may otherwise change what is listed here.
+
+    `give_verdict`, after each survey
+    1. `Procedure.give_own_verdict`   A restore or an undelete replaces the ordinary verdict, the survivor and the roles.
+    2. `Procedure.diagnose`           Each repair adds its work, which usually turns `healthy` into `unfinished`.
+                                      The certificates' repair can also lift a refusal and choose another survivor.
+                                      The recovery can put back the survivor of an approved plan.
+    3. The loss and client hosts      The loss is completed. A client host can make the verdict `unfinished` or `unproven`.
+
+    `decide`, once the cluster has settled
+    4. The login                      The run can turn out to need no login.
+    5. The platforms                  A pending edit turns `healthy` into `unfinished`.
+    6. `Procedure.conclude`           Plans are added, also by `FOLLOW_UPS`. The verdict and the survivor stay as they are.
+    7. Unfit joiners                  Stages 1 to 6 are repeated without them, and that result can replace everything.
+    8. The last checks, the outlook   They can replace the problems and the advice, but not the verdict.
+
+Within a stage, the procedures are asked in the order of `Procedures.all`. `registry.py` gives the reasons for it.
+`inspection.examine` calls both functions, and the hooks that act on hosts.
 """
 
 from __future__ import annotations
@@ -9,6 +28,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
+from typing import NamedTuple
 
 from requorum.common.consent import LossKind
 from requorum.common.decisions import UNDECIDED
@@ -22,6 +42,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import without_login
+from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.joiners import leave_out_unfit
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import (
@@ -40,60 +61,102 @@ from requorum.run.diagnosis import ChosenForce
 from requorum.run.outlook import add_decisions
 
 
+class _CheckedLogin(NamedTuple):
+    diagnosis: HostDiagnosis
+    denials: list[Problem]
+    """The failed logins for which `diagnosis` refuses."""
+
+
 def give_verdict(run: Run) -> HostDiagnosis:
     """Return the verdict, the roles and the repairs. This is repeated for each survey until the cluster has settled."""
-    run = run.with_diagnosis(None)
+    run = run.with_diagnosis(None)  # The previous survey's diagnosis must not influence this one.
     procedures = Procedures(run).all
-    ordinary = cache(
-        lambda: (
-            without_login.diagnose_start(run) or diagnose(run.inventory, run.survey, capabilities=capabilities_of(run))
-        )
-    )
-    diagnosis = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
+    diagnosis = _give_first_verdict(run, procedures)
     for procedure in procedures:
-        diagnosis = procedure.knowing(diagnosis).diagnose(diagnosis)
-    restored_revision = diagnosis.snapshot.revision if diagnosis.snapshot else 0
-    loss = with_missing_evidence(diagnosis.possible_loss, run.survey, diagnosis.unknown_members, restored_revision)
-    diagnosis = replace(
-        diagnosis, possible_loss=with_outvoted_hosts(loss, run.inventory, run.survey, diagnosis.members)
-    )
-    return add_client_hosts(run.inventory, run.with_diagnosis(diagnosis).survey, run.client_hosts, diagnosis)
+        diagnosis = procedure.with_diagnosis(diagnosis).diagnose(diagnosis)
+    # The loss depends on the members that are kept, which a repair may have changed.
+    diagnosis = _complete_loss(run, diagnosis)
+    survey = run.with_diagnosis(diagnosis).survey  # A restore brings its own view of the survey.
+    return add_client_hosts(run.inventory, survey, run.client_hosts, diagnosis)
 
 
 def decide(run: Run, verdict: HostDiagnosis, notes: Sequence[str] = ()) -> HostDiagnosis:
     """Return the diagnosis that the run acts on. `verdict` is from `give_verdict`, and `notes` end the evidence."""
     run = run.with_diagnosis(verdict)
-    diagnosis, denials = _complete(run, verdict)
-    diagnosis = leave_out_unfit(run, diagnosis, lambda other: _complete(other, give_verdict(other))[0])
+    login = _check_login(run, verdict)
+    diagnosis = _add_plans(run, login.diagnosis)
+    # This may start afresh. A check above this line is lost then, unless `_plan_afresh` repeats it.
+    diagnosis = leave_out_unfit(run, diagnosis, _plan_afresh)
+
     if run.request.renew_certificates and not diagnosis.down:
         diagnosis = diagnosis.refused(check_known_for_renewal(run.reached.values()))
+    # This may drop all problems so far. One that has to be reported in any case is added below it.
     diagnosis = _refuse_missing_steps(run, diagnosis)
     diagnosis = diagnosis.refused(check_reports(run), first=True)
-    diagnosis = _add_outlook(run, diagnosis, denials)
+
+    # The outlook tells how to get past the problems, so it needs all of them.
+    diagnosis = _add_outlook(run, diagnosis, login.denials)
     if run.mode == "checks":
         diagnosis = diagnosis.with_plan(Repairable(repairable_faults(run.with_diagnosis(diagnosis))))
     return replace(diagnosis, proof=(*diagnosis.proof, *describe_unknown_facts(run.reached.values()), *notes))
 
 
-def _complete(run: Run, verdict: HostDiagnosis) -> tuple[HostDiagnosis, list[Problem]]:
-    """Return a verdict with what the login check, the platforms and the procedures add, and the failed logins."""
-    auth_enabled, denials = _check_login(run.with_diagnosis(verdict))
-    denials = without_login.complete_denials(run, verdict, denials)
-    verdict = replace(verdict, lacks_login=without_login.can_do_without(run, verdict, denials))
-    if verdict.lacks_login:
+def _give_first_verdict(run: Run, procedures: Sequence[Procedure]) -> HostDiagnosis:
+    """Return the verdict of the first procedure that has its own, or else the ordinary one."""
+
+    @cache  # A restore may need it several times, or not at all.
+    def ordinary() -> HostDiagnosis:
+        start_without_login = without_login.diagnose_start(run)
+        return start_without_login or diagnose(run.inventory, run.survey, capabilities=capabilities_of(run))
+
+    for procedure in procedures:
+        if own_verdict := procedure.give_own_verdict(ordinary):
+            return own_verdict
+    return ordinary()
+
+
+def _complete_loss(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    """Add the hosts that may have further writes to the possible loss, unless the kept members must have those too."""
+    restored_revision = diagnosis.snapshot.revision if diagnosis.snapshot else 0
+    loss = with_missing_evidence(diagnosis.possible_loss, run.survey, diagnosis.unknown_members, restored_revision)
+    loss = with_outvoted_hosts(loss, run.inventory, run.survey, diagnosis.members)
+    return replace(diagnosis, possible_loss=loss)
+
+
+def _check_login(run: Run, diagnosis: HostDiagnosis) -> _CheckedLogin:
+    """Record whether etcd needs a login. Refuse if that fails, unless the run only starts members and can do without."""
+    view = run.with_diagnosis(diagnosis)
+    users = read_users(diagnosis.snapshot) if diagnosis.snapshot else None
+    etcd = view.inventory.etcd
+    auth_enabled, denials = LoginCheck(etcd.auth, view.remotes, view.reached, diagnosis, users, etcd.keep_tail).run()
+    denials = without_login.complete_denials(run, diagnosis, denials)
+    lacks_login = without_login.can_do_without(run, diagnosis, denials)
+    if lacks_login:
         denials = []
-    diagnosis = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
+    diagnosis = replace(diagnosis, lacks_login=lacks_login).with_plan(Login(auth_enabled))
+    return _CheckedLogin(diagnosis.refused(denials, first=True), denials)
+
+
+def _add_plans(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    """Add what the platforms and the procedures plan. A platform can still change the verdict, so it comes first."""
     for platform in run.platforms:
         diagnosis = platform.amend_diagnosis(run.with_diagnosis(diagnosis), diagnosis)
-    return conclude(run, diagnosis), denials
+    return conclude(run, diagnosis)
+
+
+def _plan_afresh(run: Run) -> HostDiagnosis:
+    """Return the result of stages 1 to 6 for another view of the run."""
+    login = _check_login(run, give_verdict(run))
+    return _add_plans(run, login.diagnosis)
 
 
 def conclude(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
     """Return a verdict with each procedure's plan and obstacles."""
     for procedure in Procedures(run).all:
-        diagnosis = procedure.knowing(diagnosis).conclude(diagnosis)
+        diagnosis = procedure.with_diagnosis(diagnosis).conclude(diagnosis)
     for follow_up in FOLLOW_UPS:
         diagnosis = follow_up(run.with_diagnosis(diagnosis))
+    # This checks the finished plan, so that no procedure can start a host that `--lost` names.
     diagnosis = diagnosis.refused(check_lost_stay_stopped(run.inventory, run.survey, diagnosis))
     return _without_needless_force(run, diagnosis)
 
@@ -123,7 +186,7 @@ def _without_needless_force(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis
 
 
 def find_problems(run: Run) -> Sequence[Problem]:
-    """Return why a run would refuse to act on its survey."""
+    """Return why a run would refuse to act on its survey, according to stages 1 to 3 and 6."""
     diagnosis = conclude(run, give_verdict(run))
     return (diagnosis.rollback or diagnosis).problems
 
@@ -132,13 +195,6 @@ def check_reports(run: Run) -> list[Problem]:
     """Return the problems with the location of the run's directory, if the control node is also an etcd host."""
     local = (facts for name, facts in run.reached.items() if run.inventory.host(name).is_local)
     return [problem for facts in local for problem in check_reports_location(facts, run.folder)]
-
-
-def _check_login(run: Run) -> tuple[bool, list[Problem]]:
-    diagnosis = run.current_diagnosis
-    users = read_users(diagnosis.snapshot) if diagnosis.snapshot else None
-    etcd = run.inventory.etcd
-    return LoginCheck(etcd.auth, run.remotes, run.reached, diagnosis, users, etcd.keep_tail).run()
 
 
 def _refuse_missing_steps(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
@@ -154,12 +210,17 @@ def _refuse_missing_steps(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
 
 
 def _add_outlook(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:
-    outlook = look_ahead(
-        run, (diagnosis.rollback or diagnosis).problems, lambda other: (*denials, *find_problems(other))
-    )
-    if not (advice := outlook.advice(run.mode)):
+    """Add to a refusal what the operator would meet after giving the flags that it asks for."""
+
+    def find_later_problems(other: Run) -> Sequence[Problem]:
+        return (*denials, *find_problems(other))  # `find_problems` does not check the login.
+
+    rollback = diagnosis.rollback
+    outlook = look_ahead(run, (rollback or diagnosis).problems, find_later_problems)
+    advice = outlook.advice(run.mode)
+    if not advice:
         return diagnosis
-    if plan := diagnosis.rollback:
-        return diagnosis if outlook.remaining else diagnosis.with_plan(replace(plan, continuation=advice))
+    if rollback:
+        return diagnosis if outlook.remaining else diagnosis.with_plan(replace(rollback, continuation=advice))
     diagnosis = diagnosis.refused(outlook.later)
     return replace(diagnosis, advice=(*diagnosis.advice, advice))

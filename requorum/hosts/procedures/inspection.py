@@ -71,15 +71,15 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
     relief = run.local_state.put(performance.relief or Relief())
     if any(corrections) or relief.compacts:
         run.adopt(give_verdict(run))
-    if _may_use_sandbox(run) and any(procedure.try_copies() for procedure in Procedures(run).all):
+    if _may_use_sandbox(run) and any(procedure.survey_copies() for procedure in Procedures(run).all):
         run.adopt(give_verdict(run))
-    verdict = give_verdict(run) if _try_out(run) else run.current_diagnosis
+    verdict = give_verdict(run) if _replay_wal(run) else run.current_diagnosis
     for platform in run.platforms:
         if (state := platform.read_local(run)) is not None:
             run.local_state.put(state)
     run.adopt(decide(run, verdict, notes))
     for procedure in Procedures(run).all:
-        if refusal := procedure.watch():
+        if refusal := procedure.refuse_if_unstable():
             run.adopt(refusal)
     if run.gives_all_clear:
         run.adopt(run.current_diagnosis.refused(check_backups(run)))
@@ -109,11 +109,11 @@ def _may_use_sandbox(run: Run) -> bool:
     return run.mode == "recovery" and may_lock and not run.request.defragment
 
 
-def _try_out(run: Run) -> bool:
+def _replay_wal(run: Run) -> bool:
     """Let the procedures work on copies, and return whether the verdict is out of date."""
     if not run.acts or not _may_use_sandbox(run):
         return False
-    results = [procedure.try_out() for procedure in Procedures(run).all]
+    results = [procedure.replay_wal() for procedure in Procedures(run).all]
     return any(results)
 
 

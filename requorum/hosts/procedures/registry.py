@@ -32,17 +32,27 @@ from requorum.hosts.recovery.run import Run
 
 REPAIRS: list[type[Repair]] = [
     HistoryRepair,
+    # It can change the verdict, the survivor, the members and `to_start`. ReplaceMembers, FreeSpace and StartRepair
+    # choose their work from those, and would otherwise plan for a diagnosis that is then replaced.
     CertificateRepair,
     ManualForceRepair,
     ReplaceMembers,
+    # It may postpone itself. RaiseQuota has to know that, because it then checks the database at its present size.
     FreeSpace,
     RaiseQuota,
     StartRepair,
 ]
-"""In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
+"""In the order in which they are diagnosed and described. The numbers of their steps decide when they run.
 
-FOLLOW_UPS: list[Callable[[Run], HostDiagnosis]] = [add_forced_bump, add_patroni]
-"""Each adds the plan of work that accompanies a procedure, after all procedures have concluded."""
+Add a new repair at the end, unless another one has to see its result. Keep the order of the others: the first that
+applies gives the run its name, and the marker lists them in this order.
+"""
+
+FOLLOW_UPS: list[Callable[[Run], HostDiagnosis]] = [
+    add_forced_bump,
+    add_patroni,  # It learns from the bump whether writes may be lost. Without a bump, it would keep outdated keys.
+]
+"""Each adds work that accompanies a procedure. They follow `conclude`, which settles whether a run acts or rolls back."""
 
 
 class Procedures:
@@ -55,7 +65,14 @@ class Procedures:
         named: Procedure = next((repair for repair in self.repairs if repair.is_alone), main)
         abort = AbortProcedure(run, named)
         self.all: tuple[Procedure, ...] = (abort, restore, *self.repairs, recovery)
-        """Every procedure, in the order in which they amend the diagnosis."""
+        """Every procedure, in the order in which `decision.py` asks them.
+
+        - The abort is first, because it makes the rollback plan. A repair that saw none would not add its undo, or
+          refuse past its point of no return.
+        - The restore always gives a verdict, which is the ordinary one if there is nothing to restore. So no procedure
+          after it is asked for its own.
+        - The recovery is last, so it compares an approved plan's survivor with the one that the repairs have left.
+        """
         self.active: tuple[Procedure, ...] = (
             (abort,) if abort.applies() else (main, *(repair for repair in self.repairs if repair.applies()))
         )

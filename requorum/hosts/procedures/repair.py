@@ -1,6 +1,7 @@
 """The base of the procedures that correct one kind of fault, alone or together with a recovery.
 
-A repair never overrules the diagnosis, which knows the repairs that a run can make and plans with them.
+The diagnosis knows the repairs that a run can make, and plans with them. So a repair only adds its work, except for the
+one of certificates: `decision.py` lists what it may overrule.
 The steps of a recovery write its marker, take the backups and verify the cluster.
 
 Invariant: an unfinished repair never keeps a cluster down. In an outage, a run does without the repair's unreachable hosts,

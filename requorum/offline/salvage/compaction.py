@@ -22,7 +22,7 @@ def compact_snapshot(snapshot: Snapshot, sandbox: LocalSandbox) -> Snapshot:
     path = Path(snapshot.local_path)
     with temp_directory() as work:
         compacted = write_compacted(snapshot, work / "compacted.db")
-        sandbox.try_out(compacted)
+        sandbox.verify_snapshot(compacted)
         path.unlink()
         write_output(compacted, path, ())
     return read_file(path, path.name, is_predicted=True)

@@ -60,7 +60,7 @@ class LocalSandbox(Sandbox):
         super().__init__("", version, advice)
         self.program = program
 
-    def try_out(self, result: Snapshot) -> None:
+    def verify_snapshot(self, result: Snapshot) -> None:
         """Let etcd load a copy of a database, and raise SnapshotError unless it has that revision and accepts a write.
 
         etcd then deletes every key that it has loaded, so any key that remains is one that it would not serve.

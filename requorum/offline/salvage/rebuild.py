@@ -133,7 +133,7 @@ def _carry_out(
     quota, tried_with = find_quota(result, alarms), ""
     notes += describe_alarms(alarms, quota)
     if etcd and not etcd.is_older_than(wrote):
-        etcd.try_out(result)
+        etcd.verify_snapshot(result)
         tried_with = etcd.version
     return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota, bump)
 

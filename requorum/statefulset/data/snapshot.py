@@ -80,7 +80,7 @@ class Ingredients:
         with temp_directory() as work, ExitStack() as cleanup:
             if self._as_it_is:
                 database, _ = clear_old_state(self._as_it_is, work)
-                sandbox.try_out(database)
+                sandbox.verify_snapshot(database)
             else:
                 accepted = self.decisions | Decisions(accept_loss=bool(forecast.losses))
                 is_rescue = self.to_revision == RESCUE

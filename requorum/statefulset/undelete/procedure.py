@@ -39,7 +39,7 @@ _COLLECTOR_RISK = (
 
 
 class Undelete(BaseUndelete[StatefulSetRun]):
-    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
+    def give_own_verdict(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
         """Find the member that takes the writes. `ordinary` computes the diagnosis of a recovery, which reads volumes."""
         survey = self.run.survey
         state = diagnose_without_volumes(survey)

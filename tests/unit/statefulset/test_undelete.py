@@ -48,7 +48,7 @@ def examine(tmp_path, monkeypatch):
             run.inventory = replace(run.inventory, pods=tuple(surveyed.replicas))
             run.inspector.survey = surveyed
             undelete = Undelete(run)
-            run.diagnosis = undelete.judge(lambda: diagnose(surveyed, volumes))
+            run.diagnosis = undelete.give_own_verdict(lambda: diagnose(surveyed, volumes))
             run.diagnosis = undelete.diagnose(run.diagnosis)
             return undelete
 

@@ -105,7 +105,7 @@ class RestoreProcedure(Procedure):
             describe_found(backups, ()) if backups else "",
         )
 
-    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
+    def give_own_verdict(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Give the verdict for the snapshot, if there is one."""
         snapshot, problems = self._source.result() if self._source else (None, ())
         if problems and problems[0].code == "snapshot-unreadable":

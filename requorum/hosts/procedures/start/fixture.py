@@ -23,7 +23,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
 from requorum.hosts.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.start.operations import await_member, record_exit
-from requorum.hosts.procedures.start.trial import try_copies
+from requorum.hosts.procedures.start.trial import start_copies
 from requorum.hosts.procedures.start.watch import ENDED_AGAIN, find_ended
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.roles import Role
@@ -143,7 +143,7 @@ class Starter:
             facts = self._cluster.member(name).read_facts("mark", "conf", "unit", "process", "api", "machine")
             executor.apply(record_exit(facts, reason))
             hosts.append(surveyor.with_data(facts))
-        return [exit_problem(facts, exits[name]) for name, facts in try_copies(surveyor, hosts).items()]
+        return [exit_problem(facts, exits[name]) for name, facts in start_copies(surveyor, hosts).items()]
 
     def _explain_timeout(self, executor: Executor) -> list[Problem]:
         """Return why members do not serve. That is empty if no cause is found, and none of them was started here."""

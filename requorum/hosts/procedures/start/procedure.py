@@ -26,7 +26,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.hosts.procedures.consequences import about
 from requorum.hosts.procedures.repair import Repair
-from requorum.hosts.procedures.start.trial import try_copies
+from requorum.hosts.procedures.start.trial import start_copies
 from requorum.hosts.procedures.start.watch import refuse_if_stopped_again, seconds_to_watch
 from requorum.hosts.recovery import locks
 from requorum.run.description import Item
@@ -70,7 +70,7 @@ class StartRepair(Repair):
         work = replace(work, hosts=tuple(name for name in self.run.inventory.host_names if name in hosts))
         return replace(diagnosis, repairs=(*diagnosis.repairs, work)) if work.hosts else diagnosis
 
-    def try_copies(self) -> bool:
+    def survey_copies(self) -> bool:
         """Start a copy of each failed member that keeps its data, to learn if that is the cause. Return whether there was one."""
         run, diagnosis = self.run, self.run.current_diagnosis
         kept = {
@@ -82,10 +82,10 @@ class StartRepair(Repair):
         if not failed or not self.may_begin:
             return False
         locks.lock_all_hosts(run)
-        run.survey = {**run.survey, **try_copies(run.surveyor, failed)}
+        run.survey = {**run.survey, **start_copies(run.surveyor, failed)}
         return True
 
-    def watch(self) -> HostDiagnosis | None:
+    def refuse_if_unstable(self) -> HostDiagnosis | None:
         return refuse_if_stopped_again(self.run)
 
     def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:

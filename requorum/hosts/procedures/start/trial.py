@@ -25,7 +25,7 @@ from requorum.remote import RemoteError, Result
 from requorum.remote.watch import with_watch
 
 
-def try_copies(surveyor: Surveyor, members: Sequence[HostFacts]) -> dict[str, HostFacts]:
+def start_copies(surveyor: Surveyor, members: Sequence[HostFacts]) -> dict[str, HostFacts]:
     """Return the members' facts with the result of a trial, which later surveys add too. The hosts must be locked."""
 
     def with_trial(facts: HostFacts) -> HostFacts:

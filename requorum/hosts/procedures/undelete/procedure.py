@@ -55,7 +55,7 @@ class Undelete(BaseUndelete[Run], Procedure):
         """Start reading the backup, if one is given."""
         _ = self._old_keys
 
-    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
+    def give_own_verdict(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Find the member that takes the writes. Whatever else the cluster needs is left to another run."""
         diagnosis = ordinary()
         if reason := self._why_not_writable(diagnosis):
@@ -82,7 +82,7 @@ class Undelete(BaseUndelete[Run], Procedure):
             return DATA_IN_DOUBT
         return ""
 
-    def try_out(self) -> bool:
+    def replay_wal(self) -> bool:
         """Let etcd replay the WAL in a sandbox, if nothing else has the old keys."""
         return self._old_keys.replay()
 

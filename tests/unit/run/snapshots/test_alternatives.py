@@ -58,6 +58,6 @@ def test_the_refusal_ends_with_the_command(tmp_path: Path) -> None:
     run.request = Request(restore=str(write(tmp_path / "nightly/2.db", GOOD[:9000], 1)))
     procedure = RestoreProcedure(run)
     procedure.prepare()
-    found = procedure.conclude(procedure.judge(lambda: diagnose(run.inventory, run.survey)))
+    found = procedure.conclude(procedure.give_own_verdict(lambda: diagnose(run.inventory, run.survey)))
     assert [problem.code for problem in found.problems] == ["snapshot-damaged", "no-usable-data"]
     assert found.advice[-1].endswith(f"--restore {intact}")

@@ -30,15 +30,15 @@ class SalvageProcedure(RestoreProcedure):
     def _is_replaying(self) -> bool:
         return bool(self.run.request.to_revision) or self.run.current_diagnosis.plan(RestorePlan).is_salvage
 
-    def judge(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
+    def give_own_verdict(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Resume or begin a replay, if one is asked for or nothing else can help."""
         run, reached = self.run, list(self.run.reached.values())
         given, problems = self._source.result() if self._source else (None, ())
         if problems or run.mode == "abort" or not bundle.has_steps(bundle.SALVAGE_STEPS):
-            return super().judge(ordinary)
+            return super().give_own_verdict(ordinary)
         revision, unfinished = run.request.to_revision, find_resumable(reached)
         if given and not revision:
-            diagnosis = super().judge(ordinary)
+            diagnosis = super().give_own_verdict(ordinary)
             return diagnosis if unfinished else self._with_later_writes(diagnosis)
         asked = Replayed(revision, run.request.restore, given.sha256 if given else "")
         if unfinished and run.mode != "checks" and (revision or unfinished.restore.replayed):
@@ -120,7 +120,7 @@ class SalvageProcedure(RestoreProcedure):
             return diagnosis.with_plan(replace(plan, snapshot=snapshot))
         return diagnosis
 
-    def try_out(self) -> bool:
+    def replay_wal(self) -> bool:
         """Let etcd replay the WAL in a sandbox."""
         snapshot = self.run.current_diagnosis.snapshot
         return bool(snapshot and snapshot.replayed) and self._replayer.carry_out()

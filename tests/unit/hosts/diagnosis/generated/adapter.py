@@ -106,7 +106,7 @@ def _decided(world: World, inventory: Inventory, markers: Mapping[str, Marker]) 
         run = Run("recovery", inventory, Path(folder), "r1", "ada@desk", 1, ())
         inspection._survey(run, may_go_ahead=False)
         verdict = decision.give_verdict(run)
-        if StartRepair(view := run.with_diagnosis(verdict)).try_copies():
+        if StartRepair(view := run.with_diagnosis(verdict)).survey_copies():
             run.survey = view.survey
             verdict = decision.give_verdict(run)
         yield run, decision.conclude(run, verdict)
