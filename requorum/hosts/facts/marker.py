@@ -14,13 +14,12 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 from typing import Any
 
-from requorum.common.rescued import Rescued
+from requorum.audit.decoding import decode
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import checksums
 from requorum.etcd.config.model import EtcdConfig
-from requorum.etcd.restore import Restore, RestoredMember
-from requorum.etcd.snapshot import Replayed
+from requorum.etcd.restore import Restore
 from requorum.hosts.launchers.facts.runtime import RECOVERY_MARKER
 from requorum.run.diagnosis import RepairWork
 
@@ -234,87 +233,43 @@ def line_of(number: int, peer_urls: Iterable[str], *, learner: bool) -> str:
 
 
 def parse(output: str, path: str = PATH) -> Marker | None:
-    """Parse the output of COMMAND; None if there is no marker. Raises DamagedMarkerError if it is malformed."""
+    """Parse the output of COMMAND; None if there is no marker. Raises DamagedMarkerError if it is malformed.
+
+    Missing keys get their defaults, and keys added by a later version are ignored.
+    """
     if not output:
         return None
     try:
-        return _from_dict(json.loads(output))
+        data = json.loads(output)
+        _convert_objects_to_pairs(data)
+        marker = decode(Marker, data)
+        _check_values(marker)
     except (ValueError, TypeError, AttributeError) as error:
         raise DamagedMarkerError(path, f"{output[:200]!r} ({error})") from None
+    return marker
 
 
-def _from_dict(data: dict[str, Any]) -> Marker:
-    """Build a marker. Missing keys get their defaults, and keys added by a later version are ignored."""
-    known = _known_fields(Marker, data)
-    baseline, earlier = known.get("found"), known.get("earlier")
-    return Marker(
-        **{
-            **known,
-            "members": tuple(str(line) for line in known.get("members", ())),
-            "unseen": tuple(str(name) for name in known.get("unseen", ())),
-            "found": _baseline(baseline) if baseline else None,
-            "earlier": _from_dict(earlier) if earlier else None,
-            "repairs": tuple(map(_repair, known.get("repairs", ()))),
-            "decided": _decided(known["decided"]) if known.get("decided") else None,
-            "forces": bool(known.get("forces", True)),
-            "restore": _restore(known["restore"]) if known.get("restore") else None,
-            "bump": _restore(known["bump"]) if known.get("bump") else None,
-            "database_bump": _database_bump(known["database_bump"]) if known.get("database_bump") else None,
-        }
-    )
+def _convert_objects_to_pairs(data: dict[str, Any]) -> None:
+    """Prepare the two fields that are stored as JSON objects, but held as pairs so that a marker is immutable."""
+    if baseline := data.get("found"):
+        baseline["files"] = [list(pair) for pair in baseline.get("files", {}).items()]
+    for repair in data.get("repairs", ()):
+        repair["details"] = [list(pair) for pair in repair.get("details", {}).items()]
+    if earlier := data.get("earlier"):
+        _convert_objects_to_pairs(earlier)
 
 
-def _restore(data: dict[str, Any]) -> Restore:
-    members = tuple(
-        RestoredMember(
-            **{**_known_fields(RestoredMember, member), "peer_urls": tuple(map(str, member.get("peer_urls")))}
-        )
-        for member in data.get("members", ())
-    )
-    if not members or not data.get("token"):
-        raise ValueError("the restore has no members or no token")
-    replayed = _replayed(data["replayed"]) if data.get("replayed") else None
-    parsed = {"members": members, "absent": tuple(data.get("absent", ())), "replayed": replayed}
-    return Restore(**{**_known_fields(Restore, data), **parsed})
-
-
-def _replayed(data: dict[str, Any]) -> Replayed:
-    lists = {name: tuple(data.get(name, ())) for name in ("member_ids", "losses")}
-    rescued = _rescued(data["rescued"]) if data.get("rescued") else None
-    return Replayed(**{**_known_fields(Replayed, data), **lists, "rescued": rescued})
-
-
-def _rescued(data: dict[str, Any]) -> Rescued:
-    return Rescued(**{**_known_fields(Rescued, data), "missing": tuple(map(tuple, data.get("missing", ())))})
-
-
-def _repair(data: dict[str, Any]) -> RepairWork:
-    if not data.get("name") or not isinstance(data.get("hosts"), list):
-        raise ValueError("a repair has no name or no hosts")
-    details = tuple((key, str(value)) for key, value in data.get("details", {}).items())
-    return RepairWork(str(data["name"]), tuple(map(str, data["hosts"])), details)
-
-
-def _decided(data: dict[str, Any]) -> Decided:
-    hosts = tuple(HostSeen(**_known_fields(HostSeen, host)) for host in data.get("hosts", ()))
-    if not all(isinstance(seen.host, str) and min(seen.revision, seen.last_index) >= 0 for seen in hosts):
+def _check_values(marker: Marker) -> None:
+    """Raise ValueError for a value that has the right type, but that no recovery writes."""
+    for restore in (marker.restore, marker.bump):
+        if restore and not (restore.members and restore.token):
+            raise ValueError("the restore has no members or no token")
+    if not all(repair.name for repair in marker.repairs):
+        raise ValueError("a repair has no name")
+    if marker.decided and any(min(seen.revision, seen.last_index) < 0 for seen in marker.decided.hosts):
         raise ValueError("the recorded state of a host is invalid")
-    replaced = tuple((str(host), int(member)) for host, member in data.get("replaced", ()))
-    return Decided(tuple(map(str, data.get("flags", ()))), hosts, replaced)
-
-
-def _database_bump(data: dict[str, Any]) -> DatabaseBump:
-    return DatabaseBump(**{key: int(value) for key, value in _known_fields(DatabaseBump, data).items()})
-
-
-def _baseline(data: dict[str, Any]) -> Baseline:
-    files = tuple((str(path), str(checksum)) for path, checksum in data.get("files", {}).items())
-    return Baseline(**{**_known_fields(Baseline, data), "files": files})
-
-
-def _known_fields(kind: type[Any], data: dict[str, Any]) -> dict[str, Any]:
-    names = {attribute.name for attribute in fields(kind)}
-    return {key: value for key, value in data.items() if key in names}
+    if marker.earlier:
+        _check_values(marker.earlier)
 
 
 def parse_both(output: str) -> tuple[Marker | None, Marker | None]:
