@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
+from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory, find_deleted_data, processes_to_save
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.state.v2_api import DENIED
@@ -144,6 +144,19 @@ def test_wal_of_a_running_member_is_not_gone_because_the_settings_point_elsewher
     assert f"{name(1)}: Do not stop or restart etcd.\nSet ETCD_WAL_DIR in /etc/etcd/etcd.conf to /srv/wal" in output
     assert codes(diagnose(inventory(), survey(stopped(0), one, emptied(2)))) == [("wal-dir-differs", name(1))]
     assert "mv -T" not in output
+
+
+def test_a_wal_that_was_moved_without_the_database_is_put_back() -> None:
+    """Its settings are unchanged. Otherwise the member would count as having no data, and be stopped."""
+    member = gone(1, (OpenFile(13, "/var/lib/etcd/old/wal/0-0.wal"),))
+    assert codes(diagnose(inventory(), survey(stopped(0), member, emptied(2)))) == [("data-dir-deleted", name(1))]
+    assert list(processes_to_save([stopped(0), member])) == [name(1)]
+
+
+def test_a_data_directory_with_another_path_on_the_host_is_not_blamed_on_the_wal_setting() -> None:
+    """The process and the settings agree on `wal-dir`, so advice to edit that would be wrong."""
+    member = replace(gone(1, MOVED), machine=machine(1, has_wal=False, bound="/srv/etcd /var/lib/etcd"))
+    assert find_deleted_data(survey(member)) == []
 
 
 def test_a_container_that_a_stop_would_remove_needs_its_commands_before_a_recovery():

@@ -43,6 +43,8 @@ def running(*processes: Process) -> HostFacts:
         etcd("--data-dir /tmp/test", "/tmp/test"),
         etcd("--config-file test.yaml", "/tmp/test"),
         etcd("--data-dir /var/lib/etcd", "/var/lib/etcd", " (not seen from the host)", "/system.slice/docker-1.scope"),
+        # The deleted files of another container must not be put into the member's directory.
+        etcd("--data-dir /var/lib/etcd", "/var/lib/etcd", " (deleted)", "/system.slice/docker-1.scope"),
     ],
 )
 def test_other_etcd_is_named_with_its_port(other: Process, beside: tuple[Process, ...]) -> None:

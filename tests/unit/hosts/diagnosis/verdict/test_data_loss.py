@@ -10,6 +10,7 @@ import pytest
 from requorum.common.decisions import Decisions
 from requorum.hosts import operations
 from requorum.hosts.changes.files import RemoveFile
+from requorum.hosts.diagnosis.verdict.data_loss import find_lost_survivors
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
@@ -80,6 +81,16 @@ def test_old_member_is_not_forced_until_the_lost_survivor_is_declared_lost() -> 
     found = diagnose(inventory(lost=[0, 2]), hosts)
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
     assert found.loss.startswith(f"{LOSS} Its data is gone.\nFurther loss: Unknown.")
+
+
+@pytest.mark.parametrize(("has_quorum", "lost"), [(False, []), (True, [name(0)])])
+def test_the_list_of_an_old_member_counts_only_if_it_has_quorum(has_quorum: bool, lost: list[str]) -> None:
+    """A member without quorum still responds with its outdated list. The member that has joined since has the writes."""
+    joined = stopped(1, data(7, members(0, 7), last=(3, 200), removed=(node(1), node(2))))
+    old_api = replace(healthy_api(2, members(*THREE)), linear=has_quorum)
+    current = [joined, facts(2, api=old_api, data=data(2))]
+    hosts = survey(replace(emptied(0), forced_by=MARKER), *current)
+    assert list(find_lost_survivors(inventory(), hosts, current, {})) == lost
 
 
 def test_reprovisioned_survivor_is_recognised_by_the_markers_of_other_hosts() -> None:
