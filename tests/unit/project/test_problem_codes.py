@@ -1,4 +1,4 @@
-"""Every problem code is documented with its kind, and is named by a test that needs no lab."""
+"""Every problem code is documented with its kind, is named by a test that needs no lab, and can reach the operator."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from requorum.cli.explain import PAGE, read_explanations, split_kinds
-from tests.unit.docs.sources import SOURCE
+from tests.unit.docs.sources import PROJECT, SOURCE
+from tests.unit.project.rule_checks import find_unused_rules, find_withheld_advice
 
 TESTS = Path(__file__).parents[2]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
@@ -133,3 +134,64 @@ def test_every_code_appears_in_a_test() -> None:
 )
 def test_a_mere_mention_does_not_count(source: str, counts: bool) -> None:
     assert ("a-b" in codes_in(source)) is counts
+
+
+@pytest.fixture(scope="module")
+def sources() -> dict[str, str]:
+    """The text of each module of every deployment, by its name."""
+    texts = {}
+    for path in SOURCE:
+        module = ".".join(path.relative_to(PROJECT).with_suffix("").parts)
+        texts[module.removesuffix(".__init__")] = path.read_text(encoding="utf-8")
+    return texts
+
+
+def test_every_rule_is_applied(sources: dict[str, str]) -> None:
+    unused = find_unused_rules(sources)
+    assert not unused, f"Add each of these to a list of rules, call it, or delete it: {', '.join(unused)}"
+
+
+@pytest.mark.parametrize(
+    ("own_module", "other_module", "unused"),
+    [
+        ("", "", ["hosts.rules.is_late"]),
+        ("# is_late", "# from hosts.rules import is_late", ["hosts.rules.is_late"]),
+        ("", "from k3s.rules import is_late", ["hosts.rules.is_late"]),
+        ("", "from k3s import rules\nrules.is_late()", ["hosts.rules.is_late"]),
+        ("FIRST: Sequence[Rule] = (is_late,)", "", ["hosts.rules.FIRST"]),
+        ("FIRST: Sequence[Rule] = (is_late,)", "from hosts import rules\napply(rules.FIRST)", []),
+        ("", "from hosts.rules import is_late", []),
+        ("class Repair:\n def check(self): refuse_if(is_late())", "", ["hosts.rules.check"]),
+        ("class Repair:\n def check(self): refuse_if(is_late())", "repair.check()", []),
+    ],
+)
+def test_an_unused_rule_is_recognized(own_module: str, other_module: str, unused: list[str]) -> None:
+    rules = f"def is_late() -> list[Problem]: return is_late()\n{own_module}"
+    assert find_unused_rules({"hosts.rules": rules, "hosts.diagnose": other_module}) == unused
+
+
+def test_no_advice_is_withheld_for_lack_of_evidence(sources: dict[str, str]) -> None:
+    withheld = []
+    for module, source in sources.items():
+        if "Problem" in source or ".offering(" in source:
+            withheld += [f"{module}, line {line}" for line in find_withheld_advice(source)]
+    assert not withheld, f"Give these problems the `evidence` that `may_advise` requires: {'; '.join(withheld)}"
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_withheld"),
+    [
+        ("Problem('a-b', '', '', '', lost)", True),
+        ("Problem('a-b', '', '', decisions=lost, evidence=Evidence.CONFLICTING_DATA)", True),
+        ("Problem('a-b', '', '', '', lost, Evidence.UNREACHABLE_HOST)", False),
+        ("Problem('a-b', '', '', '', flags_for(LossKind.OPEN_FILES))", True),
+        ("Problem('a-b', '', '', '', Decisions(quota=1))", False),
+        ("Problem('a-b', '', '', '', unknown_flags)", True),
+        ("problem.offering(lost, '')", True),
+        ("replace(problem, decisions=lost)", True),
+        ("replace(problem, evidence=Evidence.UNREACHABLE_HOST).offering(lost, '')", False),
+    ],
+)
+def test_withheld_advice_is_recognized(statement: str, is_withheld: bool) -> None:
+    source = f"def rule():\n lost = Decisions(lost=('a',))\n problem = Problem('a-b', '', '')\n {statement}"
+    assert find_withheld_advice(source) == ([4] if is_withheld else [])
