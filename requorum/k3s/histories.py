@@ -167,7 +167,7 @@ def _ask_for_side(sides: Sequence[list[Copy]], named: Sequence[list[Copy]]) -> l
         state = "serving" if any(copy.is_serving for copy in side) else "not serving"
         holders = side[0].label if side[0].path else ", ".join(_list_own_servers(side, sides))
         summary.append(f"  {number}. {holders}: revision {side[0].inspection.highest_revision}, {state}")
-        founders.append(_find_founder(side, sides))
+        founders.append(_find_bootstrapping_server(side, sides))
     # A cluster that an emptied server has bootstrapped is not offered in place of the original one.
     original = [side for side, founder in zip(sides, founders, strict=True) if not founder]
     wanted = named or original or sides
@@ -193,7 +193,7 @@ def _list_own_servers(side: Sequence[Copy], sides: Sequence[Sequence[Copy]]) -> 
     return names
 
 
-def _find_founder(side: Sequence[Copy], sides: Sequence[Sequence[Copy]]) -> str:
+def _find_bootstrapping_server(side: Sequence[Copy], sides: Sequence[Sequence[Copy]]) -> str:
     """Return the server that has bootstrapped this data from nothing, although other data lists it as a member."""
     listed: set[str] = set()
     for other in sides:

@@ -20,12 +20,12 @@ _HOST_NAME = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 def variables(survey: Mapping[str, HostFacts | UnreachableHost], host: EtcdHost) -> dict[str, str]:
     """Return the shell variables for the guard of one host; nothing if Requorum starts no launcher there."""
     result = _list_variables(survey, host.name, host.address)
-    if result and _is_vouched_for(survey[host.name], host.launching):
+    if result and _is_declared_harmless(survey[host.name], host.launching):
         result["etcd_client_addresses"] = ""  # A script that waits for the cluster would never get past the barrier.
     return result
 
 
-def _is_vouched_for(facts: HostFacts | UnreachableHost, launching: Launching) -> bool:
+def _is_declared_harmless(facts: HostFacts | UnreachableHost, launching: Launching) -> bool:
     """Return whether the inventory calls a script of the host's launcher harmless."""
     scripts = set(launching.start_command.split())
     launcher = launcher_of(facts.conf) if isinstance(facts, HostFacts) else None

@@ -33,7 +33,7 @@ from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.remote.step_local import own_step
 
 
-class _Notebook(Journal):
+class _BufferedJournal(Journal):
     """Keeps a step's records until its turn."""
 
     def __init__(self) -> None:
@@ -77,7 +77,7 @@ def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[.
 
 
 def _run_step(run: Run, function: Callable[..., None], host: str) -> tuple[list[Record], Failure | None]:
-    view, notebook = run.with_diagnosis(run.diagnosis), _Notebook()
+    view, notebook = run.with_diagnosis(run.diagnosis), _BufferedJournal()
     view.journal = notebook
     context = StepContext(view, f"{function.__name__}[{host}]", host, is_read_only=True)
     with own_step(), run.running(context.id, host):

@@ -23,11 +23,11 @@ def measure_members(run: Run) -> Performance:
         return Performance()  # Every second counts until those hosts are fenced, or those files are saved.
     auth = run.inventory.etcd.auth
     user = auth.user if auth and auth.password_source else ""
-    outsiders = {*diagnosis.other_cluster, *diagnosis.stale_members}
+    non_members = {*diagnosis.other_cluster, *diagnosis.stale_members}
     running = []
     for name, facts in run.reached.items():
         member = present_member(run.remotes[name], facts, user, measure_usage)
-        if member and name not in outsiders:
+        if member and name not in non_members:
             running.append(member)
     restarted = [name for name in diagnosis.to_start if run.reached[name].hung_process]
     stops_running = bool(restarted or list_given_up(run, diagnosis))

@@ -18,8 +18,8 @@ from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.keyless import Keyless, read_keyless
 from requorum.hosts.diagnosis.assessment.excess import has_unusable_data, stored_revision
-from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history
-from requorum.hosts.diagnosis.assessment.origins import is_founder, is_restored, revision_of
+from requorum.hosts.diagnosis.assessment.histories import find_hosts_to_compare, group_by_history
+from requorum.hosts.diagnosis.assessment.origins import is_initial_member, is_restored, revision_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.storage.member_data import SEGMENTS, read_data, read_settled
 from requorum.hosts.survey.forks import with_forks
@@ -91,11 +91,11 @@ def _with_live_data(
     hosts = list(updated.values())
     if not healthy or not _is_in_doubt(hosts):
         return updated
-    has_new_cluster = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in hosts)
+    has_new_cluster = any(f.data is not None and (is_initial_member(f.data) or is_restored(f)) for f in hosts)
     # A member with data has run, so a quorum that has never heard from it is another cluster.
     unheard = {member.id for facts in healthy for member in facts.members if not member.client_urls}
     has_new_cluster |= any(f.data and f.data.node_id in unheard and not f.data.unwritten for f in hosts)
-    is_split = len(group_by_history(find_contenders(hosts))) > 1
+    is_split = len(group_by_history(find_hosts_to_compare(hosts))) > 1
     is_needed = is_split or has_new_cluster or any(map(has_unusable_data, hosts))
     if not (is_needed or any(map_concurrently(lambda f: _has_short_wal(remotes[f.name], f), healthy))):
         return updated

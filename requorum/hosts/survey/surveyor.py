@@ -63,7 +63,7 @@ from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
 from requorum.offline.logs.contact import Event, merge_readings, parse_contact
-from requorum.offline.logs.errors import is_overcome, parse_crash
+from requorum.offline.logs.errors import is_crash_resolved, parse_crash
 from requorum.remote import (
     Output,
     Remote,
@@ -500,7 +500,7 @@ class Surveyor:
             data = self.data(facts)
         facts = replace(facts, activity=observed.result(), ending=ended.result() if ended else None)
         crash = crashed.result()
-        if crash and is_overcome(crash, data):
+        if crash and is_crash_resolved(crash, data):
             crash = None
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
             data = self.with_trial(facts.name, replace(data, crash=data.crash or crash))

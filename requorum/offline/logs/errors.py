@@ -101,7 +101,7 @@ def parse_crash(output: str) -> Crash | None:
     return None
 
 
-def is_overcome(crash: Crash, data: DataDir) -> bool:
+def is_crash_resolved(crash: Crash, data: DataDir) -> bool:
     """Return whether the WAL now has the entry for whose lack etcd crashed, as it does once a member catches up."""
     missing = _MISSING_INDEX.search(crash.message)
     if missing is None or data.last is None:

@@ -138,7 +138,7 @@ class Shell:
         with suppress(_Leave):
             self._copy()._run(node)
 
-    def _perhaps(self, node: syntax.Node | None, *, is_certain: bool = False) -> Truth:
+    def _follow_optional_branch(self, node: syntax.Node | None, *, is_certain: bool = False) -> Truth:
         """Follow a branch that may not be taken. A variable that it changes becomes uncertain.
 
         So do the arguments, unless the branch `is_certain` to be taken.
@@ -196,8 +196,8 @@ class Shell:
         if condition is not None:
             branch = node.then if condition else node.otherwise
             return self._run(branch) if branch else condition
-        if_true = self._perhaps(node.then) if node.then else True
-        if_false = self._perhaps(node.otherwise) if node.otherwise else False
+        if_true = self._follow_optional_branch(node.then) if node.then else True
+        if_false = self._follow_optional_branch(node.otherwise) if node.otherwise else False
         return if_true if if_true == if_false else None
 
     def _pipeline(self, node: syntax.Pipeline) -> None:
@@ -221,25 +221,25 @@ class Shell:
         if node.condition is None:
             for item in [word for raw in node.items for word in self._expand(raw)]:
                 self.variables[node.variable] = re.sub(r"[*?]|\[.*?\]", UNKNOWN, item)
-                self._perhaps(node.body)
+                self._follow_optional_branch(node.body)
             return
         for _ in range(len(self.arguments)):  # A loop over the arguments is followed exactly.
             arguments = self.arguments
             if not self._run(node.condition):
                 break
-            self._perhaps(node.body, is_certain=True)
+            self._follow_optional_branch(node.body, is_certain=True)
             if self.arguments == arguments:
                 break
         for _ in range(2):  # The second pass sees what the first has changed, such as a count of failures.
             if self._run(node.condition) is not False:
-                self._perhaps(node.body)
+                self._follow_optional_branch(node.body)
 
     def _case(self, node: syntax.Case) -> None:
         word = self._value(node.word).replace(UNSET, "")
         for patterns, body in node.arms:
             globs = [self._value(pattern) for pattern in patterns]
             if _UNCERTAIN.search("".join([word, *globs])):
-                self._perhaps(body)
+                self._follow_optional_branch(body)
             elif any(fnmatchcase(word, glob) for glob in globs):
                 self._run(body)
                 return

@@ -29,7 +29,7 @@ def merge_alike(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     distinct, seen, keyed = list(dict.fromkeys(pairs)), Counter[tuple[str, str]](), []
     essences: dict[str, str] = {}
     for host, text in distinct:
-        essence = _essence(text, host, {name for name, _ in distinct}) if host else text
+        essence = _mask_host_details(text, host, {name for name, _ in distinct}) if host else text
         if host:  # One text that names several hosts is masked differently for each of them.
             essence = essences.setdefault(text, essence)
         seen[host, essence] += 1  # Two texts of one host are two findings.
@@ -43,7 +43,7 @@ def merge_alike(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     return merged
 
 
-def _essence(text: str, host: str, hosts: Collection[str]) -> str:
+def _mask_host_details(text: str, host: str, hosts: Collection[str]) -> str:
     """Mask the host's own name and whatever is incidental. In a quoted, indented line, so are the other names."""
     lines = _INCIDENTAL.sub("*", text).split("\n")
     for subject in filter(None, hosts):

@@ -17,7 +17,7 @@ SETTLE_SECONDS = 15.0
 """How long a demoted primary may take to restart, and its replicas to reconnect."""
 
 
-class Prospect(NamedTuple):
+class ElectionForecast(NamedTuple):
     clusters: tuple[PatroniCluster, ...]
     """The clusters with the keys that they keep."""
     problems: list[Problem]
@@ -35,10 +35,10 @@ class Elections:
 
     def check(
         self, clusters: tuple[PatroniCluster, ...], *, is_preliminary: bool = False, may_choose_keys: bool = False
-    ) -> Prospect:
+    ) -> ElectionForecast:
         """Ask the nodes. `check_election` explains `is_preliminary`. Raises RemoteError."""
         if not clusters or (self.is_accepted and not may_choose_keys):
-            return Prospect(clusters, [])
+            return ElectionForecast(clusters, [])
         deadline = time.monotonic() + SETTLE_SECONDS
         urls = sorted({url for cluster in clusters for url in cluster.nodes.values()})
         while True:
@@ -47,12 +47,12 @@ class Elections:
             if may_choose_keys:
                 chosen = tuple(choose_kept_keys(cluster, states) for cluster in clusters)
             if self.is_accepted:
-                return Prospect(chosen, [])
+                return ElectionForecast(chosen, [])
             problems = []
             for cluster in chosen:
                 problems += check_election(cluster, states, self.asker, is_preliminary=is_preliminary)
             if not problems or not states or time.monotonic() >= deadline:
-                return Prospect(chosen, problems)
+                return ElectionForecast(chosen, problems)
             time.sleep(1)
 
 

@@ -124,7 +124,7 @@ class StatefulSetLock:
 
     def _hold(self) -> None:
         self._is_taken = True
-        start_daemon(self._beat, name="requorum-heartbeat")
+        start_daemon(self._send_heartbeats, name="requorum-heartbeat")
 
     def _has_applied(self, operations: Sequence[Json], workload: Workload) -> bool:
         expected = {annotation_path(LOCK): self._holder}
@@ -137,7 +137,7 @@ class StatefulSetLock:
         patch = [is_own, setting(annotation_path(HEARTBEAT), utc_now()), *operations]
         kubectl.patch_workload(patch)
 
-    def _beat(self) -> None:
+    def _send_heartbeats(self) -> None:
         while not self._released.wait(HEARTBEAT_SECONDS):
             with suppress(RemoteError):  # The next change reports a lost lock.
                 self._patch(self._kubectl.unrecorded, ())

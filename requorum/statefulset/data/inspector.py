@@ -24,7 +24,7 @@ from requorum.remote import RemoteError
 from requorum.remote.probes.disk import Room
 from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.run.outvoted import has_voted_blank
-from requorum.run.patroni.elections import Prospect
+from requorum.run.patroni.elections import ElectionForecast
 from requorum.run.snapshots.source import SnapshotSource
 from requorum.run.unknown import Needed
 from requorum.statefulset.access.names import look_up_pod
@@ -215,7 +215,7 @@ class VolumeInspector:
                 self._losses[kept, other] = KeyLoss(doubt=explain_failure(error))
         return self._losses[kept, other]
 
-    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
+    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> ElectionForecast:
         refuse_if(check_runbook(decisions))
         may_show_old_keys = any(replica.is_running for replica in self.survey.replicas.values())
         elections = ask_from(self._reader(name), decisions)

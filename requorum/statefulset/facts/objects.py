@@ -35,12 +35,12 @@ def ordinal_of(name: str) -> int:
 def find_etcd_container(spec: Json) -> Json:
     """Return the container of a pod that most looks like etcd's."""
 
-    def likeness(container: Json) -> tuple[bool, bool, bool]:
+    def resemblance_to_etcd(container: Json) -> tuple[bool, bool, bool]:
         has_data_dir = bool(re.search("data.dir", json.dumps(container), re.IGNORECASE))
         return container["name"] == "etcd", has_data_dir, "etcd" in container["image"]
 
     containers: list[Json] = spec["containers"]
-    return max(containers, key=likeness)
+    return max(containers, key=resemblance_to_etcd)
 
 
 @dataclass(frozen=True)

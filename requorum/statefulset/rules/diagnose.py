@@ -32,7 +32,7 @@ from requorum.statefulset.rules.causes import (
 from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
 from requorum.statefulset.rules.login import check_asked, check_restored_login
 from requorum.statefulset.rules.losses import describe_loss
-from requorum.statefulset.rules.members import check_served_data, check_strangers, examine_members
+from requorum.statefulset.rules.members import check_members_without_pod, check_served_data, examine_members
 from requorum.statefulset.rules.misplaced import check_left_behind, describe_left_behind
 from requorum.statefulset.rules.names import check_dns, plan_names
 from requorum.statefulset.rules.outage import plan_outage
@@ -375,7 +375,7 @@ def _explain_without_volume(survey: Survey, replica: Replica) -> list[Problem]:
 def find_faults(survey: Survey) -> list[Problem]:
     """Return everything that keeps a cluster from being healthy, as far as that shows without its volumes."""
     problems = [*check_served_data(survey), *check_dns(survey), *check_fence(survey)]
-    problems += check_strangers(survey, survey.members.members, UNDECIDED)
+    problems += check_members_without_pod(survey, survey.members.members, UNDECIDED)
     for replica in survey.failed:
         problems += _explain_without_volume(survey, replica)
     if survey.has_alarm(NOSPACE):

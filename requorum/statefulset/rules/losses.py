@@ -49,7 +49,7 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
     counts = dict(_count_losses(survey, work, inspector))
 
     why_complete = ""
-    unread = list(map(_name_stranger, work.strangers))
+    unread = list(map(_name_member_without_pod, work.strangers))
     if not work.rebuild:  # A rebuild keeps this in its marker.
         unread += work.unread
     # A run that neither starts nor changes a member loses nothing, whatever the unread data is.
@@ -69,7 +69,7 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
     )
 
 
-def _name_stranger(member_id: int) -> str:
+def _name_member_without_pod(member_id: int) -> str:
     return f"the member {member_id:x}"
 
 
@@ -81,7 +81,9 @@ def _is_outvoted(survey: Survey, work: Work, inspector: Inspector) -> bool:
     for name in work.unread:
         unread[name] = next(filter(survey.replicas[name].is_listed_as, members), None)
     for member_id in work.strangers:
-        unread[_name_stranger(member_id)] = next((member for member in members if member.id == member_id), None)
+        unread[_name_member_without_pod(member_id)] = next(
+            (member for member in members if member.id == member_id), None
+        )
     return is_outvoted(unread, members) and not any(map(inspector.may_have_voted_blank, kept))
 
 

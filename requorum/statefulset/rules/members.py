@@ -198,7 +198,7 @@ def _ask_if_lost(cause: Problem) -> Problem:
     return Problem("host-not-declared-lost", cause.host, summary, remedy, decision, cause.evidence)
 
 
-def find_strangers(survey: Survey, members: Iterable[Member]) -> list[Member]:
+def find_members_without_pod(survey: Survey, members: Iterable[Member]) -> list[Member]:
     """Return the members that belong to none of the pods."""
     serving = {replica.status.member_id for replica in survey.serving if replica.status}
     strangers = []
@@ -210,9 +210,9 @@ def find_strangers(survey: Survey, members: Iterable[Member]) -> list[Member]:
     return strangers
 
 
-def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisions) -> Iterator[Problem]:
+def check_members_without_pod(survey: Survey, members: Iterable[Member], decisions: Decisions) -> Iterator[Problem]:
     """Yield the members without a pod that are not declared lost. They may be running elsewhere."""
-    for member in find_strangers(survey, members):
+    for member in find_members_without_pod(survey, members):
         if Consent(decisions).is_lost(member.hex_id):
             continue
         # Without these settings, the member may be that of a failed pod, and must not be offered as lost.

@@ -29,7 +29,7 @@ from requorum.statefulset.rules.histories import (
 )
 from requorum.statefulset.rules.members import (
     Examined,
-    check_strangers,
+    check_members_without_pod,
     examine_members,
 )
 from requorum.statefulset.rules.pod_files import check_no_open_data
@@ -128,7 +128,7 @@ def _plan_start(survey: Survey, examined: Examined, decisions: Decisions, inspec
     if majority is None:
         return None
     start = _choose_pods_to_start(survey, majority)
-    refuse_if(check_strangers(survey, majority.cluster.members, decisions))
+    refuse_if(check_members_without_pod(survey, majority.cluster.members, decisions))
     work = Work(
         start=start,
         frees_space=NOSPACE in majority.newest.alarms,

@@ -33,7 +33,7 @@ from requorum.statefulset.rules.histories import (
 from requorum.statefulset.rules.losses import describe_rebuild_loss
 from requorum.statefulset.rules.members import (
     Examined,
-    check_strangers,
+    check_members_without_pod,
 )
 from requorum.statefulset.rules.probes import may_be_killed_for
 from requorum.statefulset.rules.quota import is_full, is_well_below_quota
@@ -75,7 +75,7 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
     refuse_if(check_scaling(survey.workload))
     if inputs.sources:
         # A voter without a pod may run elsewhere, and may have writes that no volume has.
-        refuse_if(check_strangers(survey, find_newest_membership(inputs.sources).members, decisions))
+        refuse_if(check_members_without_pod(survey, find_newest_membership(inputs.sources).members, decisions))
     usable = {pod: volume for pod, volume in volumes.items() if pod not in inputs.examined.lost}
     mounted = _require_mounted_pods(survey, usable)
 

@@ -29,11 +29,11 @@ from requorum.statefulset.rules.histories import has_other_writes
 from requorum.statefulset.rules.members import (
     Examined,
     ask_among_volumes,
+    check_members_without_pod,
     check_served_data,
-    check_strangers,
     compare_choices,
     examine_members,
-    find_strangers,
+    find_members_without_pod,
 )
 from requorum.statefulset.rules.names import check_names_at_start
 from requorum.statefulset.rules.probes import find_fatal_alarm, is_waiting_needlessly
@@ -69,7 +69,7 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
     kept = _keep_quorum(survey, history, replacements, cluster)
     if kept is None:
         return None
-    refuse_if(check_strangers(survey, cluster.members, decisions))
+    refuse_if(check_members_without_pod(survey, cluster.members, decisions))
 
     examined = examine_members(survey, survey.failed, decisions, inspector)
     remedies = _choose_remedies(survey, examined, kept, cluster, decisions, inspector)
@@ -275,7 +275,7 @@ def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_si
         problems += check_volume_room(survey.replicas[name], room, database_size + 2 * SEGMENT, "a new member")
     refuse_if(problems)
 
-    removals = find_strangers(survey, cluster.members)
+    removals = find_members_without_pod(survey, cluster.members)
     work = replace(work, strangers=tuple(member.id for member in removals))
     if work.repairs:  # etcd adds no member while a voter is down, and a returning one would raise its alarm again.
         for name in work.lost:

@@ -14,7 +14,7 @@ from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.etcd.storage.usage import Usage
 from requorum.remote.probes.disk import Room
-from requorum.run.patroni.elections import Prospect
+from requorum.run.patroni.elections import ElectionForecast
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import unpack_clusters
@@ -186,7 +186,7 @@ class Inspector(Protocol):
         A name can also be `GIVEN_SNAPSHOT`, or the label of `NearbyData`.
         """
 
-    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
+    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> ElectionForecast:
         """Return how Patroni's elections would end, as seen from beside a member."""
 
     def login(self, name: str, *, with_password: bool) -> Login:

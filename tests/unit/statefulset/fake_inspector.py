@@ -12,7 +12,7 @@ from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.remote.probes.disk import Room
 from requorum.run.diagnosis import Diagnosis
-from requorum.run.patroni.elections import Elections, Prospect
+from requorum.run.patroni.elections import ElectionForecast, Elections
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume
@@ -92,7 +92,7 @@ class FakeInspector:
             only_discarded=KeySample(1, [f"/{other}".encode()]), only_kept=KeySample(1, [f"/{kept}".encode()])
         )
 
-    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
+    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> ElectionForecast:
         assert name in self._read
         return Elections(name, lambda urls: {}, decisions.accept_failover).check(clusters, may_choose_keys=True)
 

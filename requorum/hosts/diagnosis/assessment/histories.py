@@ -88,7 +88,7 @@ class History:
         return self.is_blank and not other.is_blank
 
 
-def find_contenders(reached: Sequence[HostFacts]) -> list[HostFacts]:
+def find_hosts_to_compare(reached: Sequence[HostFacts]) -> list[HostFacts]:
     """Return the hosts that have data, except those that Requorum's own recovery or restore has left behind."""
     # An empty control plane may have an old member's IDs. It must be discarded as a history, not taken for that member.
     empty_control_planes = {facts.name for facts in reached if is_empty_control_plane(facts)}

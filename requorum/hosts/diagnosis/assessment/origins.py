@@ -32,7 +32,7 @@ def is_restored(facts: HostFacts) -> bool:
     return facts.on_disk is not None and facts.on_disk.log is not None and facts.on_disk.log.is_restored
 
 
-def is_founder(data: DataDir) -> bool:
+def is_initial_member(data: DataDir) -> bool:
     """Return whether a member took part in bootstrapping its cluster from nothing, according to its whole WAL."""
     if data.error or data.log is None or data.db is None:
         return False
@@ -58,7 +58,7 @@ def is_blank(facts: HostFacts) -> bool:
     data = facts.on_disk
     if data is None:
         return False
-    return data.unwritten or (data.is_bare_control_plane and is_founder(data))
+    return data.unwritten or (data.is_bare_control_plane and is_initial_member(data))
 
 
 def is_empty_control_plane(facts: HostFacts) -> bool:
@@ -74,7 +74,7 @@ def has_bootstrapped_since(facts: HostFacts, original: HostFacts) -> bool:
         return False
     if is_blank(original):
         return False  # A cluster to which no user has written must never be preferred as the original.
-    if not is_founder(new):
+    if not is_initial_member(new):
         return False
     # A cluster without users' writes needs no clock, which may be wrong after a boot.
     has_started_later = new.first_start > old.first_start > 0

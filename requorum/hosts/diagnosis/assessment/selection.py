@@ -31,7 +31,7 @@ from requorum.hosts.diagnosis.assessment.capabilities import (
 from requorum.hosts.diagnosis.assessment.excess import has_more_writes, stored_index
 from requorum.hosts.diagnosis.assessment.histories import (
     History,
-    find_contenders,
+    find_hosts_to_compare,
     group_by_history,
     has_history,
     identity,
@@ -213,7 +213,7 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], capabilit
 
     # These two questions are not asked again about data that was discarded earlier. Only its loss still counts.
     needs_choice = _needs_choice(inventory, kept, selection)
-    strangers = _unnamed_strangers(inventory, kept, selection)
+    strangers = _unnamed_foreign_hosts(inventory, kept, selection)
     if _is_discard_final(discarded, reached, capabilities):
         selection = replace(selection, settled=tuple(discarded))
     else:
@@ -453,7 +453,7 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
     has_quorum = any(facts.api.is_healthy for facts in reached)
     replaced = recorded_details(reached, REPLACE) if has_quorum else {}
     names = set()
-    for facts in find_contenders(reached):
+    for facts in find_hosts_to_compare(reached):
         if f"{own_id(facts) or 0:x}" in replaced:
             continue
         if facts.machine.data_hidden:
@@ -531,7 +531,7 @@ def _may_be_wanted(inventory: Inventory, history: History, kept: History) -> boo
     return any(map(is_restored, history.hosts)) or has_alarm(kept.best, CORRUPT)
 
 
-def _unnamed_strangers(inventory: Inventory, kept: History, selection: Selection) -> tuple[str, ...]:
+def _unnamed_foreign_hosts(inventory: Inventory, kept: History, selection: Selection) -> tuple[str, ...]:
     """Return the hosts of unrelated clusters that no decision names. They may be in the inventory by mistake."""
     kept_urls = _known_urls(kept)
     # A forced member lists only itself, so it may be linked to the kept history only through a third one.

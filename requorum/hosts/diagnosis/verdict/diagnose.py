@@ -43,7 +43,7 @@ from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, rules, with_quorum, without_quorum
 from requorum.hosts.diagnosis.verdict.members import Hosts, Surveyed, classify
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis as HostDiagnosis
-from requorum.hosts.diagnosis.verdict.result import in_order, roles_alone, unproven
+from requorum.hosts.diagnosis.verdict.result import diagnose_single_survivor, in_order, unproven
 from requorum.hosts.diagnosis.verdict.rules import first_objection
 from requorum.inventory import Inventory
 from requorum.run.loss import SINCE_FORCED, Loss
@@ -110,7 +110,7 @@ def _find_interrupted_work(surveyed: Surveyed) -> HostDiagnosis | None:
     if swapping is None:
         return None
     proof = (f"The recovery was interrupted while the data on {swapping.name} was being replaced with its copy.",)
-    diagnosis = roles_alone(surveyed, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
+    diagnosis = diagnose_single_survivor(surveyed, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
     discarded = assess_discarded(Selection(History((swapping,)), settled=bootstrapped))
     problems = first_objection((rules.runtime_conflict, rules.unsupported_host), surveyed)
     return replace(diagnosis, assessments=tuple(discarded)).refused(problems)

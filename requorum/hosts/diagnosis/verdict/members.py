@@ -218,14 +218,14 @@ class Quorum:
         )
 
     @property
-    def outsiders(self) -> set[str]:
+    def non_members(self) -> set[str]:
         """The reached hosts that have no member in this cluster, or will have none after the removals."""
         staying = self.member_hosts - {member.host for member in self.to_remove}
         return {facts.name for facts in self.hosts.reached if facts.name not in staying} | self.hosts.removed_by.keys()
 
     @property
     def joiners(self) -> set[str]:
-        new = {name for name in self.outsiders if may_join(self.hosts.inventory, name)}
+        new = {name for name in self.non_members if may_join(self.hosts.inventory, name)}
         return new | {member.host for member in self.having(MemberState.JOINING)}
 
 

@@ -79,7 +79,9 @@ class HostDiagnosis(Diagnosis):
         return tuple(assessment.host for assessment in self.having(DataStatus.REJOINED))
 
 
-def roles_alone(hosts: Surveyed, verdict: Verdict, survivor: str, loss: Loss, proof: tuple[str, ...]) -> HostDiagnosis:
+def diagnose_single_survivor(
+    hosts: Surveyed, verdict: Verdict, survivor: str, loss: Loss, proof: tuple[str, ...]
+) -> HostDiagnosis:
     """Return a diagnosis in which the survivor starts as a cluster of one and the other hosts join it."""
     inventory = hosts.inventory
     others = {facts.name for facts in hosts.reached} - {survivor}

@@ -94,7 +94,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> HostDiagnosis:
         survivor=quorum.anchor.name,
         possible_loss=_find_loss(quorum),
         members=in_order(inventory, healthy),
-        others=in_order(inventory, quorum.outsiders),
+        others=in_order(inventory, quorum.non_members),
         joiners=in_order(inventory, joiners),
         missing=in_order(inventory, set(inventory.host_names) - healthy - joiners - set(to_start)),
         to_start=to_start,

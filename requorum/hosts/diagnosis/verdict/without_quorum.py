@@ -18,7 +18,7 @@ from requorum.hosts.diagnosis.unreachable import reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
 from requorum.hosts.diagnosis.verdict.missing_writes import find_missing
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, roles_alone, unproven
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, diagnose_single_survivor, unproven
 from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.hosts.diagnosis.wording import acceptance
 from requorum.hosts.facts.host import HostFacts
@@ -54,7 +54,9 @@ def _diagnose_without_quorum(hosts: Hosts) -> HostDiagnosis:
         # The v2 API may have seen an election that ended after the v3 API was asked.
         return replace(unproven(proof, problems), settling=any(facts.v2.has_quorum for facts in hosts.current))
     if rollback is not None:
-        return roles_alone(hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof))
+        return diagnose_single_survivor(
+            hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof)
+        )
     outage = classify_outage(hosts)
     if moves.prevents_restart(outage):
         return replace(_diagnose_force(outage), settling=moves.may_elect(outage))
@@ -73,7 +75,7 @@ def _diagnose_restart(outage: Outage) -> HostDiagnosis:
         recovery = _forcing_recovery(survivor, outage.hosts)
         if recovery:
             proof += (f"{survivor.name} was forced by recovery {recovery} and has to be started again.",)
-            return roles_alone(outage.hosts, Verdict.UNFINISHED, survivor.name, SINCE_FORCED, proof)
+            return diagnose_single_survivor(outage.hosts, Verdict.UNFINISHED, survivor.name, SINCE_FORCED, proof)
 
     settling = sum(map(_can_vote, intact)) >= outage.quorum
     planned = restart.plan_restart(outage, proof)
@@ -172,7 +174,7 @@ def _diagnose_force(outage: Outage) -> HostDiagnosis:
     if choice.survivor is None:
         return unproven(proof, choice.problems)
     loss = _complete_loss(choice.loss, outage, choice.survivor)
-    diagnosis = roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof)
+    diagnosis = diagnose_single_survivor(hosts, Verdict.LOST, choice.survivor.name, loss, proof)
     diagnosis = replace(diagnosis, unstarted=outage.hostless, settling=_is_emptied_node_starting(outage))
     return diagnosis.refused(restart.check_survivor_starts(choice.survivor.name, hosts))
 

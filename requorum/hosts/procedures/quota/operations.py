@@ -13,12 +13,12 @@ from requorum.run.change import Change
 
 def compact(facts: HostFacts) -> list[Change]:
     """Drop the old revisions of every key, through this member."""
-    return [Compact(facts.name, _patience(facts))]
+    return [Compact(facts.name, _allowed_seconds(facts))]
 
 
 def defragment(facts: HostFacts) -> list[Change]:
     """Shrink this member's database file to the records that it contains."""
-    return [runtime_of(facts).keep_alive_during(facts, Defragment(facts.name, _patience(facts)))]
+    return [runtime_of(facts).keep_alive_during(facts, Defragment(facts.name, _allowed_seconds(facts)))]
 
 
 def disarm(facts: HostFacts) -> list[Change]:
@@ -39,6 +39,6 @@ def start(facts: HostFacts) -> list[Change]:
     return [*(runtime.unfence(facts) if facts.unit.fenced else []), *runtime.start(facts, seconds_to_load(facts))]
 
 
-def _patience(facts: HostFacts) -> int:
+def _allowed_seconds(facts: HostFacts) -> int:
     """Allow for the pauses that etcd makes between the batches of a compaction."""
     return 120 + 4 * seconds_to_load(facts)

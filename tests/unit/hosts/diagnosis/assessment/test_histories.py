@@ -17,7 +17,12 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES
-from requorum.hosts.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
+from requorum.hosts.diagnosis.assessment.histories import (
+    find_hosts_to_compare,
+    group_by_history,
+    identity,
+    is_contained,
+)
 from requorum.hosts.diagnosis.unreachable import Survey
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -95,7 +100,7 @@ def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
     ],
 )
 def test_hosts_are_grouped(hosts: list[HostFacts], groups: list[tuple[int, ...]]) -> None:
-    assert [one.names for one in group_by_history(find_contenders(hosts))] == [names(*group) for group in groups]
+    assert [one.names for one in group_by_history(find_hosts_to_compare(hosts))] == [names(*group) for group in groups]
 
 
 def test_wal_shows_that_nothing_is_lost_only_if_it_ends_before_the_forced_start() -> None:

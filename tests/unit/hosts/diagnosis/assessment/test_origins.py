@@ -8,7 +8,7 @@ import pytest
 
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.histories import History
-from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, find_owner, is_founder
+from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, find_owner, is_initial_member
 from tests.unit.builders import data, emptied, inventory, member, members, name, node, peer, stopped
 from tests.unit.hosts.diagnosis.assessment.two_clusters import new, old
 
@@ -30,7 +30,7 @@ def with_log(on_disk, **more):
     ids=["initial member", "joined later", "restored", "more revisions than entries", "damaged", "busy database"],
 )
 def test_only_a_whole_wal_shows_that_a_member_bootstrapped_from_nothing(on_disk, expected):
-    assert is_founder(on_disk) is expected
+    assert is_initial_member(on_disk) is expected
 
 
 @pytest.mark.parametrize(("vote", "expected"), [(0, False), (2, False), (3, True)])
