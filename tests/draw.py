@@ -1,6 +1,7 @@
 """A pytest plugin that runs a seeded draw of the selected tests until the time is up. `tox -e rotating` loads it.
 
-REQUORUM_DRAW is the seed, which is the commit by default. No test begins after REQUORUM_MINUTES.
+REQUORUM_DRAW is the seed. By default it is the day of the commit, so that a fix meets the draw that has found the fault.
+No test begins after REQUORUM_MINUTES.
 """
 
 from __future__ import annotations
@@ -27,14 +28,14 @@ def draw(node_ids: Iterable[str], seed: str) -> list[str]:
     for node_id in sorted(node_ids):
         tests_of_file[node_id.partition("::")[0]].append(node_id)
 
-    chance = random.Random(seed)
-    # A file with 100 tests comes first ten times as often as a file with one, so that neither crowds out the other.
-    position = {file: chance.expovariate(math.sqrt(len(tests))) for file, tests in tests_of_file.items()}
-    drawn = []
-    for file in sorted(position, key=position.__getitem__):
-        tests = tests_of_file[file]
-        drawn += chance.sample(tests, min(len(tests), TESTS_PER_FILE))
-    return drawn
+    batches = []
+    for file, tests in tests_of_file.items():
+        # Each file has its own generator, so that a new test does not change the draw of the other files.
+        chance = random.Random(f"{seed} {file}")
+        # A file with 100 tests comes first ten times as often as a file with one, so that neither crowds out the other.
+        position = chance.expovariate(math.sqrt(len(tests)))
+        batches.append((position, chance.sample(tests, min(len(tests), TESTS_PER_FILE))))
+    return [node_id for _, batch in sorted(batches) for node_id in batch]
 
 
 class Draw:
@@ -95,10 +96,10 @@ def _read_seed(config: pytest.Config) -> str:
     if seed := os.environ.get("REQUORUM_DRAW"):
         return seed
     try:
-        commit = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=config.rootpath, text=True)
+        day = subprocess.check_output(["git", "log", "-1", "--format=%cs"], cwd=config.rootpath, text=True)
     except (OSError, subprocess.CalledProcessError) as error:
-        raise pytest.UsageError("git cannot name the commit. Set REQUORUM_DRAW to any seed.") from error
-    return commit[:8]
+        raise pytest.UsageError("git cannot date the commit. Set REQUORUM_DRAW to any seed.") from error
+    return day.strip()
 
 
 def _read_minutes() -> float:

@@ -23,6 +23,13 @@ def test_the_seed_alone_decides_the_order() -> None:
     assert draw(NODE_IDS, "a") != draw(NODE_IDS, "b")
 
 
+def test_a_new_test_leaves_the_draw_of_the_other_files_alone() -> None:
+    new_test = "test_new.py::test_case"
+    drawn = draw([*NODE_IDS, new_test], "a")
+    drawn.remove(new_test)
+    assert drawn == draw(NODE_IDS, "a")
+
+
 def test_every_test_can_come_first_and_a_huge_file_leaves_room() -> None:
     times_first = Counter(draw(NODE_IDS, str(seed))[0] for seed in range(2000))
     assert set(times_first) == set(NODE_IDS)
