@@ -2,29 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from requorum.api import (
     ACTS,
     ALWAYS,
     Authority,
     Cluster,
     Host,
-    Problem,
     Role,
-    Verdict,
-    check_advertised_address,
-    check_backup_not_shared,
-    check_fetch_space,
-    check_forceable,
-    check_host,
-    check_joinable,
+    check_can_be_member,
+    check_changeable,
+    check_fit_for_role,
     check_launcher_scripts,
-    check_quota,
-    check_reaches_peer,
-    check_restored_host,
-    check_storage,
-    check_unreachable_stopped,
+    check_peer_ports,
     consistent_index_notes,
     note_each,
     precondition,
@@ -33,6 +22,7 @@ from requorum.api import (
     temporary_space_notes,
     uncorrected,
     unknown_version_notes,
+    verify_missing_hosts_stopped,
 )
 
 
@@ -44,12 +34,14 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
         if not diagnosis.may_continue:
             require(diagnosis.problems)
         assert diagnosis.may_continue, "The diagnosis refuses to continue."
-    if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing:  # A recovery checks this at its end.
-        with precondition("no etcd is listening on an unreachable host that is not a member"):
-            require(check_unreachable_stopped(cluster))
+    verify_missing_hosts_stopped(cluster)  # Only if the cluster is healthy. A recovery does this in step 80.
     if diagnosis.acts:
         note_each(cluster.run.client_notes())
         note_each(authority.missing_ca_notes)
+
+
+# Next, only in special cases:
+#   stale_members (11)
 
 
 @step(
@@ -88,55 +80,12 @@ def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     ):
         require(uncorrected(cluster.run, check_can_be_member(host, cluster, authority)))
     note_each(authority.notes(host.etcd))
-    if cluster.is_outage_assumed or host.name not in cluster.run.hosts(Role.PREPARED_LATE):  # Otherwise step 49.2 does.
+    # For a host without data, step 49.2 checks the ports once the cluster accepts writes again.
+    if cluster.is_outage_assumed or host.name not in cluster.run.hosts(Role.PREPARED_LATE):
         with precondition("the host and the members that it joins can reach each other's peer port"):
             require(check_peer_ports(host, cluster))
 
 
-# The details of the steps above
-
-
-def check_changeable(host: Host, cluster: Cluster) -> list[Problem]:
-    """Return what would keep Requorum from backing up this host, or from stopping and starting its etcd."""
-    problems = check_host(
-        host.facts,
-        cluster.backup.directory,
-        survivor=cluster.diagnosis.survivor,
-        assumed=cluster.is_outage_assumed,
-        restores=cluster.diagnosis.verdict is Verdict.RESTORE,
-        fetches=bool(cluster.run.inventory.backup.fetch),
-    )
-    return problems + check_backup_not_shared(host.facts, cluster.run.backed_up, cluster.backup.directory)
-
-
-def check_fit_for_role(host: Host, cluster: Cluster) -> Iterator[Problem]:
-    """Yield the problems that matter only on a host that starts the cluster, or that receives its data."""
-    facts, diagnosis = host.facts, cluster.diagnosis
-    is_survivor, restored = host.name == diagnosis.survivor, cluster.run.hosts(Role.RESTORED)
-    if host.name in (restored or [diagnosis.survivor]):
-        yield from check_advertised_address(facts, cluster.run.inventory)
-    if is_survivor and diagnosis.verdict is Verdict.LOST:
-        yield from check_forceable(facts)
-    if (is_survivor or host.name in diagnosis.joiners) and not restored:
-        yield from check_quota(facts, cluster.survivor.surveyed)
-    if is_survivor:
-        yield from check_fetch_space(cluster.run)
-
-
-def check_can_be_member(host: Host, cluster: Cluster, authority: Authority) -> list[Problem]:
-    """Return why the host cannot take the survivor's data or, in a restore, the snapshot's."""
-    facts, survivor = host.facts, authority.as_renewed(cluster.survivor)
-    certificate_problems, made = authority.problems(host.etcd), authority.kinds(host.etcd)
-    if cluster.diagnosis.verdict is Verdict.RESTORE:
-        return check_restored_host(cluster, facts, certificate_problems, made=made)
-    keeps_data = facts.has_data and host.name not in cluster.diagnosis.others
-    problems = check_joinable(facts, survivor, certificate_problems, made=made)
-    return problems + check_storage(facts, survivor, keeps_data=keeps_data)
-
-
-def check_peer_ports(host: Host, cluster: Cluster) -> list[Problem]:
-    """Return the blocked connections to and from the survivor. In a restore, each host tries all the others instead."""
-    if cluster.diagnosis.verdict is Verdict.RESTORE:
-        peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
-        return [problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)]
-    return check_reaches_peer(host.etcd, cluster.survivor) + check_reaches_peer(cluster.survivor, host.etcd)
+# Next, only in special cases:
+#   full_quota (13.4), stopped_members (13.5), changed_addresses (13.6), with_quorum (14), platform_openshift (15),
+#   platform_ansible (16), platform_flannel (17), platform_kubernetes (18), salvage (18.5), restore (19)

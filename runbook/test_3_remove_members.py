@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from requorum.api import (
     ACTS,
     LOST,
-    Change,
     Cluster,
     Host,
     Role,
     Verdict,
     action,
     check_quorum_still_lost,
-    liveness_probe,
+    fence_changes,
     operations,
     postcondition,
     precondition,
@@ -42,6 +39,12 @@ def test_fence(host: Host, cluster: Cluster) -> None:
         assert fence.is_file, f"{fence.path} is missing."
 
 
+# Next, only in special cases:
+#   launcher (30.1), replace_members (30.2), salvage (30.3), platform_kubernetes (30.5), wrong_certificates (30.55),
+#   stopped_members (30.7), wrong_certificates (30.74-30.75), stopped_members (30.8), wrong_certificates (30.85),
+#   expiring_certificates (30.87), manual_attempts (30.9), with_quorum (31), corrupt_alarm (31.5)
+
+
 @step(32, "Set initial-cluster to the survivor", on=Role.EDITABLE_SURVIVOR, when=LOST)
 def test_list_only_survivor(host: Host) -> None:
     """Configure the survivor as the only member of an existing cluster. This needs no restart."""
@@ -52,18 +55,6 @@ def test_list_only_survivor(host: Host) -> None:
         assert set(config.initial_cluster) == config.single_member_cluster  # It may have several peer URLs.
 
 
-# The details of the steps above
-
-
-def fence_changes(host: Host, cluster: Cluster) -> Iterator[Change]:
-    """Yield the changes that fence the host, and that keep a liveness probe from killing etcd when it joins later.
-
-    In a restore, the first host's step fences all hosts at once, because each can take a minute to stop.
-    """
-    diagnosis, hosts = cluster.diagnosis, [host.facts]
-    if diagnosis.restore is not None and diagnosis.survivor in diagnosis.others:
-        hosts = [
-            facts for facts in cluster.reached if facts.name in diagnosis.others and host.name == diagnosis.survivor
-        ]
-    for facts in hosts:
-        yield from (*operations.fence.fence_host(facts), *liveness_probe.remove_probe(facts))
+# Next, only in special cases:
+#   platform_openshift (33), platform_ansible (34), platform_flannel (35), changed_addresses (36), static_pods (37),
+#   certificates (39)

@@ -8,30 +8,24 @@ from requorum.api import (
     FROM_SURVIVOR,
     LOST,
     Authority,
-    ClientHost,
     Cluster,
     EarlySnapshot,
-    EtcdMember,
-    Executor,
     Host,
-    Learner,
+    Join,
     Role,
     Roles,
     action,
     check_copy_intact,
     check_copy_owner,
     check_reaches_peer,
-    force_copy_again,
     operations,
     postcondition,
     precondition,
     record_backup,
     require,
     role,
-    roll_back_join,
     save_log,
     seconds_to_load,
-    showing_catch_up,
     step,
     unhealthy_peers,
     wait_for,
@@ -66,6 +60,10 @@ def test_back_up_joiner(host: Host, cluster: Cluster) -> None:
         record_backup(backup, cluster.backup.fetched_copy(host.name, "config"), "the configuration as surveyed")
 
 
+# Next, only in special cases:
+#   emptied_hosts (49.5)
+
+
 @step(50, "Move the old data aside", on=Role.NEW_MEMBERS, when=ACTS, parallel=True)
 def test_move_data_aside(host: Host, cluster: Cluster) -> None:
     """A new member must find no data. Nothing is deleted, and the files of other programs stay."""
@@ -89,9 +87,11 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     A learner that has received a Raft snapshot may be restarted once, so that it does not wait for etcd's publish timeout.
     If the database is large, the survivor saves the snapshot of step 63 during the last join.
     """
-    survivor, join = cluster.survivor, Join(host.etcd, cluster, authority)
+    survivor = cluster.survivor
+    join = Join(host.etcd, cluster, authority)
     with precondition("etcd is running on the survivor", after=44):
         assert survivor.processes
+    # A plan defers these two checks, unless no earlier step could change their result.
     with precondition("the host's certificates are valid", after=None if join.has_final_certificates else 39):
         require(authority.problems_now(host.etcd))
     with precondition(
@@ -120,6 +120,11 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
                 wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
 
 
+# Next, only in special cases:
+#   restore (52-53), patroni (53.5), restore (54-56), platform_kubernetes (56.5), platform_openshift (57-57.5),
+#   certificates (58), manual_attempts (58.4)
+
+
 @step(58.5, "Restart the survivor", on=Role.RESTARTED_LAST, when=FROM_SURVIVOR)
 def test_restart_survivor(host: Host, cluster: Cluster) -> None:
     """Replace the forced process. It hands over the leadership as it stops, and the other members keep accepting writes."""
@@ -137,71 +142,5 @@ def test_restart_survivor(host: Host, cluster: Cluster) -> None:
         assert not host.etcd.is_forced(), "etcd is running with the flag."
 
 
-# The details of the steps above
-
-
-class Join:
-    """The operations that make one host a member, in the order of their use."""
-
-    def __init__(self, etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
-        self.etcd, self.cluster = etcd, cluster
-        self.joiner, self.survivor = etcd.surveyed, cluster.survivor.surveyed
-        self.members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
-        self.has_final_certificates = cluster.is_outage_assumed and not authority.kinds(etcd)
-        """The cluster is healthy and already uses these certificates, so no earlier step would correct a fault."""
-
-    def add_learner(self, executor: Executor) -> None:
-        """Run `member add --learner`. A host that was an earlier run's survivor first gets its original WAL back."""
-        if self.joiner.machine.saved_segment:  # Read again, because a new member's WAL has been moved aside since.
-            executor.apply(operations.etcd.restore_wal_for_rejoin(self.etcd.read_facts("machine")))
-        executor.apply(operations.membership.add_learner(self.survivor, self.joiner, self.members))
-
-    def configure(self, executor: Executor) -> None:
-        """Tell the host about its cluster, through initial-cluster or a first WAL. Give etcd its directories."""
-        if self.etcd.name not in self.cluster.diagnosis.others:  # It was not fenced.
-            executor.apply(operations.etcd.stop_failing_pod(self.joiner))
-        executor.apply(operations.etcd.clear_leftover_force(self.joiner))
-        self.listed = self.cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members_for_joiner(self.etcd.read_facts("conf"), self.listed))
-        executor.apply(operations.etcd.give_directories(self.joiner))
-
-    def unfence(self, executor: Executor) -> None:
-        """Allow etcd to start."""
-        executor.apply(operations.fence.unfence_host(self.joiner))
-
-    def start_and_catch_up(self, executor: Executor) -> None:
-        """Start etcd, and wait until it has the survivor's data. A cluster without learners adds the member only now."""
-        executor.apply(operations.membership.add_voter(self.survivor, self.joiner, self.members))
-        # The host's old data is out of use now, so no abort needs the record that it was once forced.
-        executor.apply(operations.marker.remove_force_marker(self.joiner, self.listed))
-        is_learner = any(
-            member.is_learner and set(member.peer_urls) == set(self.joiner.conf.peer_urls)
-            for member in self.listed.members
-        )
-        with showing_catch_up(self.cluster, self.etcd):
-            executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor, is_learner=is_learner))
-            self.wait_until_ready()
-        if self.cluster.run.auth_enabled and (
-            restart := operations.etcd.load_received_auth(self.etcd.read_facts("unit", "process"), self.survivor)
-        ):
-            executor.apply(restart)
-            self.wait_until_ready()
-
-    def wait_until_ready(self) -> None:
-        """Wait until a learner can be promoted. Some services count as started before etcd is serving."""
-        wait_for(Learner(self.cluster, self.etcd).check_ready, [], timeout=30 + seconds_to_load(self.survivor))
-
-    def promote(self, executor: Executor) -> None:
-        """Run `member promote`, and start the host's clients of etcd. If they fail, their own steps try again."""
-        through = Learner(self.cluster, self.etcd).find_promoter()
-        executor.apply(operations.membership.promote(through, self.joiner, self.members))
-        executor.attempt(ClientHost(self.cluster.run, self.etcd.name).after_join())
-
-    def roll_back(self, executor: Executor) -> str:
-        """Remove and fence the member again. If it has cost the cluster its quorum, force the survivor once more."""
-        return roll_back_join(self.etcd, self.cluster, executor, lambda: force_copy_again(self.cluster))
-
-    @property
-    def needs_comparison(self) -> bool:
-        """Whether its data cannot wait for the final comparison. It may become the leader when the survivor restarts."""
-        return bool(self.cluster.run.hosts(Role.RESTARTED_LAST)) or not self.cluster.is_compared_next(self.etcd.name)
+# Next, only in special cases:
+#   manual_attempts (58.6), full_quota (58.7), manual_attempts (58.8), static_pods (59)

@@ -6,15 +6,14 @@ from requorum.api import (
     ACTS,
     FROM_SURVIVOR,
     Cluster,
-    Executor,
     Host,
-    HostFacts,
     Role,
     V2Store,
     action,
     boot_state_note,
     check_fetched,
     check_starts_at_boot,
+    finish_any_restore,
     finish_fetches,
     inventory_cleanup_notes,
     note_each,
@@ -27,9 +26,8 @@ from requorum.api import (
     save_snapshot,
     step,
     upgrade_notes,
+    verify_member_serves,
     wait_for,
-    wait_until,
-    wait_until_writable,
 )
 
 
@@ -42,6 +40,10 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
     with postcondition("initial-cluster lists every member"):
         peer_urls = {url for member in listed.members for url in member.peer_urls}
         assert {url for _, url in host.etcd.conf.initial_cluster} == peer_urls
+
+
+# Next, only in special cases:
+#   static_pods (60.5)
 
 
 @step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True, needs_login=False)
@@ -59,13 +61,7 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))
         note_each([boot_state_note(facts)])
-    if cluster.diagnosis.lacks_login:
-        return
-    with postcondition("the member accepts writes and serves reads"):
-        wait_until_writable(host.etcd)
-    if cluster.run.auth_enabled:
-        with postcondition("authentication is still enabled", otherwise="Enable it again:\netcdctl auth enable"):
-            wait_until(host.etcd.is_auth_enabled, timeout=15)
+    verify_member_serves(host, cluster)
 
 
 @step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=FROM_SURVIVOR)
@@ -79,6 +75,10 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
     note_each([cluster.whole_note()])
 
 
+# Next, only in special cases:
+#   without_login (62.5)
+
+
 @step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=FROM_SURVIVOR)
 def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster. If the snapshot was saved during the last join, this step only verifies it."""
@@ -86,6 +86,10 @@ def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
         save_snapshot(executor, host.etcd, cluster, "after")
     with postcondition("the snapshot is readable"):
         record_snapshot(host.etcd, cluster, "after", cluster.snapshot_revision(host.etcd, "after"))
+
+
+# Next, only in special cases:
+#   platform_ansible (64), platform_openshift (65-68), platform_kubernetes (69-69.4), platform_flannel (70-72)
 
 
 @step(73, "List the remaining manual tasks", on=Role.CONTROL_NODE, when=ACTS)
@@ -102,6 +106,10 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
         note_each(upgrade_notes(cluster.run.current_diagnosis, cluster.run.reached.values()), topic="manual-task")
 
 
+# Next, only in special cases:
+#   full_quota (73.4), undelete (77-77.5)
+
+
 @step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=FROM_SURVIVOR, needs_login=False)
 def test_finish_fetches(cluster: Cluster) -> None:
     """The markers stay until the fetches have ended, so a rerun fetches what an interrupted run could not."""
@@ -114,6 +122,10 @@ def test_finish_fetches(cluster: Cluster) -> None:
         finish_fetches(executor, cluster.run)
     with postcondition("every backup that is to be fetched has a verified archive in the run's directory"):
         require(check_fetched(cluster.run))
+
+
+# Next, only in special cases:
+#   discarded_keys (78.5)
 
 
 @step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True, needs_login=False)
@@ -134,13 +146,6 @@ def test_remove_marker(host: Host, cluster: Cluster) -> None:
             assert not host.file(paths.TOOLS).exists, f"{paths.TOOLS} still exists."
 
 
-# The details of the steps above
-
-
-def finish_any_restore(executor: Executor, facts: HostFacts, cluster: Cluster) -> None:
-    """Record a finished restore on its members, and remove its files. After an ordinary recovery there are none."""
-    if facts.name in cluster.run.hosts(Role.FINAL_MEMBERS):
-        executor.apply(operations.marker.record_restore(facts, cluster.marker, cluster.reached))
-    # Only now: until that record exists, the staging directory is what shows that the cluster has started.
-    executor.apply(operations.restore.remove_staging(facts))
-    executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
+# Next, only in special cases:
+#   stale_members (80), abort (90-98), emptied_hosts (98.2), platform_kubernetes (98.5), abort (99),
+#   platform_ansible (100), abort (101-102)

@@ -59,9 +59,12 @@ def compacting_survivor(roles: Roles) -> set[str]:
 
 
 @role
-def full_once_once(roles: Roles) -> tuple[str, ...]:
+def freeing_space_once(roles: Roles) -> tuple[str, ...]:
     """Select the control node, unless the database has room and only the alarm is left."""
     return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) and not FreeSpace.only_disarms(roles) else ()
+
+
+full_once_once = freeing_space_once  # The name that releases have.
 
 
 @role
@@ -129,7 +132,7 @@ def test_compact(host: Host) -> None:
         wait_until_healthy(host.etcd)
 
 
-@step(47.25, "Defragment the members, the leader last", on=full_once_once, when=FROM_SURVIVOR)
+@step(47.25, "Defragment the members, the leader last", on=freeing_space_once, when=FROM_SURVIVOR)
 def test_defragment(cluster: Cluster) -> None:
     """A member answers no request while it is defragmented, so each one must serve again before the next begins."""
     defragment_in_turns(cluster, FreeSpace(cluster.run).members)

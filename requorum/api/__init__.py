@@ -1,15 +1,35 @@
 """Everything that a step or a check needs. Steps import this module and nothing else from Requorum.
 
-See docs/reference/step-api.md.
+See docs/reference/step-api.md. The private modules of this package hold the special cases within the steps of the
+ordinary recovery. They are here because only this package may combine several subjects.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from pkgutil import resolve_name as _resolve_name
 from typing import TYPE_CHECKING
 
 from requorum.api import operations
+from requorum.api._forced_start import (
+    begin_bumped_copy,
+    force_copy_again,
+    has_forced_copy,
+    is_flag_removed_later,
+    remove_force_flag,
+    start_on_forced_copy,
+)
+from requorum.api._host_state import fence_changes, finish_any_restore, marker_history, remove_partial_copies
+from requorum.api._join import Join
+from requorum.api._preflight import (
+    check_can_be_member,
+    check_changeable,
+    check_fit_for_role,
+    check_peer_ports,
+    check_reaches_peer,
+    check_restored_host,
+    verify_missing_hosts_stopped,
+)
+from requorum.api._serving import verify_member_serves, verify_survivor_serves
 from requorum.common.invocation import command as command_for
 from requorum.common.problems import Problem
 from requorum.common.wording import Lasting
@@ -72,12 +92,15 @@ from requorum.hosts.plugin.backups import (
     check_copy_intact,
     check_copy_owner,
     copy_data,
+    newest_revision,
     read_revision,
     record_snapshot,
     save_log,
     save_snapshot,
 )
 from requorum.hosts.plugin.failed_join import roll_back_join
+from requorum.hosts.plugin.image_tools import note_if_tested_without_image, provide_tools, verify_image_version
+from requorum.hosts.plugin.peer_urls import correct_peer_urls, pending_address_updates
 from requorum.hosts.plugin.waiting import wait_for_members, wait_until_healthy, wait_until_writable
 from requorum.hosts.procedures.bump.fixture import BumpCheck
 from requorum.hosts.procedures.certificates.fixture import Authority
@@ -93,7 +116,6 @@ from requorum.hosts.procedures.manual_force import ManualForceRepair
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.procedures.registry import uncorrected
 from requorum.hosts.procedures.restart_order import Moment
-from requorum.hosts.procedures.restore.preflight import check_restorable
 from requorum.hosts.procedures.start.fixture import Starter
 from requorum.hosts.procedures.start.procedure import with_wrong_owner
 from requorum.hosts.procedures.v2.fixture import V2Store
@@ -157,7 +179,6 @@ from requorum.run.change import Change
 from requorum.run.executor import Executor
 from requorum.run.performance.defragmentation import Defragmentation, take_turns
 from requorum.run.performance.findings import Performance
-from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
 
 _SUBJECTS = {
@@ -216,53 +237,11 @@ def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -
     ]
 
 
-def check_restored_host(
-    cluster: Cluster, facts: HostFacts, certificate_problems: list[Problem], *, made: Collection[str] = ()
-) -> list[Problem]:
-    """Return why a host cannot start from the run's snapshot. The last two arguments are those of `check_joinable`."""
-    snapshot = cluster.diagnosis.snapshot
-    members = [host for host in cluster.reached if host.name in cluster.diagnosis.members]
-    if snapshot is None:
-        raise MissingFactError("control node", "a snapshot to restore", "none")
-    return check_restorable(facts, members, cluster.survivor.surveyed, snapshot, certificate_problems, made=made)
-
-
-def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
-    """Return a problem for each peer address of `peer` that cannot be reached from `etcd`."""
-    return [
-        Problem(
-            "peer-port-blocked",
-            etcd.name,
-            f"{address} ({peer.name}) cannot be reached from this host.",
-            "Check that this is the right address, and look at the route and the firewall in both directions. Then rerun.",
-        )
-        for address in etcd.unreachable_peer_urls(peer)
-    ]
-
-
-def force_copy_again(cluster: Cluster) -> list[Change]:
-    """Return the changes that force the survivor once more, without a flag."""
-    facts = cluster.survivor.read_facts("machine")
-    staging = operations.bump.stage_forced(facts, cluster.recovery, needs_login=cluster.run.auth_enabled)
-    return [*staging, *operations.bump.start_on_forced(facts, cluster.recovery)]
-
-
-def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
-    """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
-    if error := executor.attempt(operations.backup.remove_partial_copies(facts)):
-        note(f"Incomplete copies remain in the backup directory: {error}")
-    if error := executor.attempt(operations.bump.discard_unused(facts)):
-        note(f"An unused copy remains in the data directory: {error}")
-
-
 # Every name above belongs to the step API, except those that are imported only for this module's own functions.
 _INTERNAL = {
-    "Collection",
-    "MissingFactError",
     "Repairable",
     "TYPE_CHECKING",
     "annotations",
     "check_quorum_not_regained",
-    "check_restorable",
 }
 __all__ = [name for name in (*dir(), *_SUBJECTS) if not name.startswith("_") and name not in _INTERNAL]

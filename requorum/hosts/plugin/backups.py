@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import PurePosixPath
 from typing import Literal
 
@@ -52,6 +53,15 @@ def read_revision(host: Host, cluster: Cluster, database: PurePosixPath) -> int:
     revision, remark = verified_revision(cluster, host.etcd, database)
     note_each([remark])
     return revision
+
+
+def newest_revision(host: Host, cluster: Cluster) -> float:
+    """Return the highest revision that a copy can have. It is the surveyed one, unless the member still took writes.
+
+    An interrupted run's copy may be older: a clean stop has since applied WAL entries, which the copy also has.
+    """
+    took_writes = host.facts.api.is_healthy or host.name in cluster.diagnosis.other_cluster
+    return math.inf if took_writes else cluster.surveyed_revision(host.etcd)
 
 
 def save_snapshot(executor: Executor, etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"]) -> None:

@@ -77,7 +77,7 @@ def restarted_with_room(n: int) -> HostFacts:
 def test_a_leftover_alarm_is_only_disarmed(examine: Examine, last: HostFacts, is_leftover: bool) -> None:
     run = examine(restarted_with_room(0), restarted_with_room(1), last)
     assert (codes(run), len(run.hosts(steps.full_survivor))) == ([], 1)
-    for role in (steps.compacting_survivor, steps.full_once_once):
+    for role in (steps.compacting_survivor, steps.freeing_space_once):
         assert bool(run.hosts(role)) != is_leftover
     [finding] = FreeSpace(run).findings()
     for text in (finding.summary, FreeSpace(run).describe()):

@@ -1,0 +1,52 @@
+"""Provide etcd and etcdctl on a host that has them only in a container image, and verify their version."""
+
+from __future__ import annotations
+
+from requorum.hosts import operations
+from requorum.hosts.diagnosis.preflight.hosts import check_image_version, host_binary_note
+from requorum.hosts.recovery import paths
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.host import Host
+from requorum.hosts.recovery.roles import Role
+from requorum.plugin.steps.assertions import require
+from requorum.plugin.steps.step import note, postcondition
+from requorum.run.executor import Executor
+
+
+def provide_tools(executor: Executor, host: Host, cluster: Cluster) -> None:
+    """Extract etcd and etcdctl if they are in an image. A failure is only noted on a host that can do without them."""
+    facts, extract = host.facts, operations.image_tools.extract_tools(host.facts)
+    if (
+        facts.has_data
+        or cluster.diagnosis.restore
+        or (facts.version_unconfirmed and _needs_version_check(host, cluster))
+    ):
+        executor.apply(extract)
+    elif error := executor.attempt(extract):
+        note(f"etcd and etcdctl could not be extracted from the image, but are not needed now: {error}")
+
+
+def verify_image_version(host: Host, cluster: Cluster) -> None:
+    """Require that the extracted etcd suits the cluster, if the survey could not confirm that."""
+    if not _needs_version_check(host, cluster):
+        return
+    joins = host.name in cluster.run.hosts(Role.INCOMING)
+    restores = host.name in cluster.run.hosts(Role.RESTORED)
+    with postcondition("the etcd version in the image is suitable"):
+        facts = host.etcd.read_facts("versions")
+        require(check_image_version(facts, cluster.survivor.surveyed, joins=joins, restores=restores))
+        note(host_binary_note(facts) or f"The image {facts.image} contains etcd {facts.machine.etcd_version}.")
+
+
+def note_if_tested_without_image(host: Host) -> None:
+    """Add a note if a test in a sandbox had to use the host's own etcd."""
+    if host.file(paths.NO_TOOLS).exists:
+        note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
+
+
+def _needs_version_check(host: Host, cluster: Cluster) -> bool:
+    """Return whether etcd will be started here although the survey could not confirm its version or the survivor's."""
+    unconfirmed, diagnosis = host.facts.version_unconfirmed, cluster.diagnosis
+    if host.name == diagnosis.survivor or host.name in cluster.run.hosts(Role.RESTORED):
+        return unconfirmed or host.facts.machine.tools_assumed
+    return host.name in diagnosis.joiners and (unconfirmed or cluster.survivor.surveyed.version_unconfirmed)
