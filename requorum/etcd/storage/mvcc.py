@@ -29,6 +29,10 @@ from requorum.etcd.versions import Capabilities
 
 NOSPACE, CORRUPT = 1, 2
 MAX_LEASE_SECONDS = 9_000_000_000
+MOD_REVISION = 2
+"""A value of `Compare.target`."""
+EQUAL = 0
+"""A value of `Compare.result`."""
 VALUE = 3
 """The target of a comparison on a key's value."""
 

@@ -196,11 +196,11 @@ class Replay:
             else:
                 # The next revision belongs to a later entry. A deletion that certainly ran still shows its keys to be gone.
                 effect = Effect(chosen if prediction.is_sure else [], makes_revision=False, is_revision_sure=True)
-            prediction.is_sure = True
+            prediction.confirm()
 
         if is_anchor:
             self._state.note_accepted(entry)
-        self.estimate.advance(effect.makes_revision, is_sure=effect.is_revision_sure, is_blind=prediction.is_blind)
+        self.estimate.advance(effect.makes_revision, is_sure=effect.is_revision_sure, is_blind=effect.is_blind)
         if not prediction.is_sure:
             for outcome in outcomes:
                 self._doubt(outcome)
