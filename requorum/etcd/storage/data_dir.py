@@ -1,7 +1,18 @@
-"""Describe a member from its data directory alone, by combining its WAL and its database."""
+"""Describe a member from its data directory alone, by combining its WAL and its database.
+
+Invariant: data that cannot be read is never described as missing or as new. `inspect_data` gives it an `error`, and
+leaves `empty`, `unwritten` and `is_bare_control_plane` false, because these tell a recovery that there is nothing to lose.
+
+Three indexes recur. The commit index is in the WAL's hard state. The consistent index is the last entry that the database
+has applied. Either can be ahead of the other, so `last_committed` is the higher one.
+
+Nothing here reads from a host. But `unread_entries`, `lacks_changes` and `may_have_missed_user_keys` tell the survey to
+fetch more of the WAL, so a wider rule in one of them slows down recoveries.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
@@ -130,7 +141,9 @@ class DataDir:
     @property
     def last(self) -> tuple[int, int] | None:
         """The term and index of the last entry, by which Raft orders logs."""
-        return (self.log.last_term, self.log.last_index) if self.log and not self.log.needs_more else None
+        if self.log is None or self.log.needs_more:
+            return None
+        return self.log.last_term, self.log.last_index
 
     @property
     def last_term(self) -> int:
@@ -145,7 +158,9 @@ class DataDir:
         hard state, which every failed election has raised. No leader wrote them, so they must not count when logs are
         compared.
         """
-        return (self.log.commit_term, self.log.commit) if self.log and self.log.commit_term is not None else None
+        if self.log is None or self.log.commit_term is None:
+            return None
+        return self.log.commit_term, self.log.commit
 
     @property
     def last_committed(self) -> int:
@@ -162,7 +177,8 @@ class DataDir:
         if self.log is None:
             return 0
         removal = self._own_removal
-        return max(self.last_committed, removal.index - 1 if removal else self.log.last_index)
+        last_harmless = removal.index - 1 if removal else self.log.last_index
+        return max(self.last_committed, last_harmless)
 
     @property
     def last_keepable_term(self) -> int:
@@ -225,7 +241,8 @@ class DataDir:
         """The membership after every valid change in the WAL, committed or not."""
         if self.log is None:
             return self.members
-        return replace(self, log=replace(self.log, commit=max(self.log.commit, self.log.last_index))).members
+        all_committed = replace(self.log, commit=max(self.log.commit, self.log.last_index))
+        return replace(self, log=all_committed).members
 
     @property
     def is_only_voter(self) -> bool:
@@ -269,16 +286,20 @@ class DataDir:
 
         The database normally covers that gap, but not if it differs from the snapshot or contradicts itself.
         """
-        if self.raft is None or self.db is None or self._snapshot_membership is not None:
-            return False
-        return {m.id for m in self.db.members} != self.raft.ids or bool(self.membership_conflict)
+        if self.raft is None or self.db is None:
+            return False  # There is nothing to compare, and older segments would not help.
+        if self._snapshot_membership is not None:
+            return False  # The segments reach back to the snapshot, so there is no gap.
+        listed_ids = {member.id for member in self.db.members}
+        return listed_ids != self.raft.ids or bool(self.membership_conflict)
 
     @property
     def has_outdated_members(self) -> bool:
         """Whether the database's member list predates a snapshot from a leader, or entries that were not read."""
-        if self._snapshot_membership is not None or self.log is None or self.has_bootstrap_entries:
+        if self.log is None or self._has_all_changes:
             return False
-        return self.unread_entries > 0 or self.log.snapshot_index > (self.consistent_index or 0)
+        is_behind_snapshot = self.log.snapshot_index > (self.consistent_index or 0)
+        return is_behind_snapshot or self.unread_entries > 0
 
     @property
     def membership_conflict(self) -> str:
@@ -287,14 +308,23 @@ class DataDir:
         Up to 3.4, `etcdctl snapshot restore` leaves the old cluster's members in the database. Only a complete WAL or a
         Raft snapshot can tell them from the current ones. Without either, the list contradicts itself.
         """
-        if self.db is None or self._snapshot_membership is not None or self.has_bootstrap_entries:
+        if self.db is None or self._has_all_changes:
             return ""
-        listed = self.db.members
-        urls = [url for m in listed for url in set(m.peer_urls)]
-        if duplicates := sorted({url for url in urls if urls.count(url) > 1}):
-            return f"lists several members at {', '.join(duplicates)}"
-        both = sorted(f"{m.id:x}" for m in listed if m.id in self.db.removed)
-        return f"lists {', '.join(both)} as a member and also as removed" if both else ""
+        members_at_url: Counter[str] = Counter()
+        for member in self.db.members:
+            members_at_url.update(set(member.peer_urls))
+        shared_urls = sorted(url for url, count in members_at_url.items() if count > 1)
+        if shared_urls:
+            return f"lists several members at {', '.join(shared_urls)}"
+        removed_ids = sorted(f"{member.id:x}" for member in self.db.members if member.id in self.db.removed)
+        if removed_ids:
+            return f"lists {', '.join(removed_ids)} as a member and also as removed"
+        return ""
+
+    @property
+    def _has_all_changes(self) -> bool:
+        """Whether the membership can be computed from the bootstrap or from a Raft snapshot, whatever the database lists."""
+        return self.has_bootstrap_entries or self._snapshot_membership is not None
 
     @property
     def _changes(self) -> tuple[ConfChange, ...]:
@@ -303,9 +333,13 @@ class DataDir:
     @property
     def _snapshot_membership(self) -> ConfState | None:
         """The Raft snapshot's membership, if the WAL was read from that index on."""
-        if self.raft is None or self.log is None or self.has_bootstrap_entries:
+        if self.raft is None or self.log is None:
             return None
-        return self.raft if self.log.begins <= self.raft.index + 1 else None
+        if self.has_bootstrap_entries:
+            return None  # The WAL has every change, so the snapshot is not needed.
+        if self.log.begins > self.raft.index + 1:
+            return None  # The entries in between were not read, and may change the membership.
+        return self.raft
 
     @property
     def half_removed(self) -> tuple[int, ...]:
@@ -316,15 +350,20 @@ class DataDir:
         """
         if self.log is None or self.db is None:
             return ()
-        listed: set[int] = set()
+        members_by_wal: set[int] = set()
         for change in self.log.conf_changes:
-            removes, committed = change.kind == "remove", change.index <= self.log.commit
-            if removes != committed:
-                listed.add(change.node_id)
-            elif removes:
-                listed.discard(change.node_id)
+            is_committed = change.index <= self.log.commit
+            if change.kind != "remove":
+                if is_committed:
+                    members_by_wal.add(change.node_id)
+            elif is_committed:
+                members_by_wal.discard(change.node_id)
+            else:
+                # It is a member until the removal is committed. Its addition may be in a segment that was not read.
+                members_by_wal.add(change.node_id)
         # An ID that is both listed and removed in the database was removed before a restore (see `membership`).
-        return tuple(sorted(listed & set(self.db.removed) - {m.id for m in self.db.members}))
+        removed_by_db = set(self.db.removed) - {member.id for member in self.db.members}
+        return tuple(sorted(members_by_wal & removed_by_db))
 
     @property
     def unread_entries(self) -> int:
@@ -335,7 +374,9 @@ class DataDir:
         """
         if self.log is None or self.db is None or self.log.first_index is None:
             return 0
-        return max(0, self.log.first_index - 1 - max(self.db.consistent_index or 0, self.log.snapshot_index))
+        # etcd replays no entry up to its newest snapshot, so those are not missing either.
+        last_covered = max(self.db.consistent_index or 0, self.log.snapshot_index)
+        return max(0, self.log.first_index - 1 - last_covered)
 
     @property
     def description(self) -> str:
@@ -357,7 +398,8 @@ class WalScan:
 
     def __init__(self) -> None:
         self._reader: LogReader | None = None
-        self.detector, self.writes = BootstrapDetector(), UserWrites()
+        self.detector = BootstrapDetector()
+        self.writes = UserWrites()
 
     @property
     def offset(self) -> int:
@@ -366,20 +408,32 @@ class WalScan:
 
     def read(self, segments: Sequence[tuple[str, Content]], above: int | None) -> tuple[Log, Entries]:
         """Return what `LogReader.read` returns. Raises DataError, after which the next call starts over."""
-        reader, self._reader = self._reader, None
-        if reader is None or (above is not None and (reader.above is None or above < reader.above)):
-            reader, self.detector, self.writes = LogReader(above), BootstrapDetector(), UserWrites()
+        reader = self._reader
+        self._reader = None  # It is kept only if this read succeeds.
+        if reader is None or not _has_kept_entries(reader, above):
+            reader = LogReader(above)
+            self.detector = BootstrapDetector()
+            self.writes = UserWrites()
 
         def visit_all(index: int, term: int, kind: int, data: bytes) -> None:
             self.detector.visit(index, term, kind, data)
             self.writes.visit(index, kind, data)
 
+        # Only a WAL that is read from its start can show that no user has written. Otherwise, spare the search.
         log, entries = reader.read(segments, visit_all if _is_from_start(segments) else self.detector.visit)
         self._reader = reader
         return log, entries.above(log.last_index if above is None else above)
 
 
+def _has_kept_entries(reader: LogReader, above: int | None) -> bool:
+    """Return whether a reader can return all entries above an index. None asks for no entries."""
+    if above is None:
+        return True
+    return reader.above is not None and reader.above <= above
+
+
 def _is_from_start(segments: Sequence[tuple[str, Content]]) -> bool:
+    """Return whether the first segment of the WAL, whose sequence number is 0, is among these."""
     return any(name.startswith(f"{0:016x}-") for name, _ in segments)
 
 
@@ -399,75 +453,126 @@ def inspect_data(
 
     Never raises DataError. The result's `error` says what is wrong, and the other fields have whatever could be read.
     """
+    scan = scan or WalScan()
+    readable_db = db if isinstance(db, Db) else None
+    applied = (readable_db.consistent_index or 0) if readable_db else None
     problems: list[str] = []
     log: Log | None = None
     tail: Tail | None = None
     unapplied: Tail | None = None
-    scan = scan or WalScan()
     try:
         if segments:
-            applied = (db.consistent_index or 0) if isinstance(db, Db) else None
             log, entries = scan.read(segments, applied)
             if applied is not None:
-                settled = max(log.commit, applied)
-                tail = read_tail(entries.above(settled), settled, log.last_index, log.conf_changes)
-                if log.last_index - applied <= MAX_COUNTED and (log.first_index or 0) <= applied + 1:
-                    unapplied = read_tail(entries.above(applied), applied, log.last_index, ())
+                committed = max(log.commit, applied)
+                tail = read_tail(entries.above(committed), committed, log.last_index, log.conf_changes)
+                unapplied = _summarize_unapplied(log, entries, applied)
     except DataError as error:
         problems.append(f"the write-ahead log cannot be read: {error}")
-    detector, writes = scan.detector, scan.writes
-    busy = isinstance(db, ConcurrentWriteError)
+    problems += _find_file_problems(db, has_segments=bool(segments))
+    if log is not None:
+        problems += _find_wal_problems(log, applied or 0, len(segments))
+
+    detector = scan.detector
+    is_all_in_wal = _is_all_in_wal(log, readable_db)
+    has_only_own_objects = scan.writes.has_own_objects and not scan.writes.keys
+    is_all_searched = is_all_in_wal and all(is_searched_whole(content) for _, content in segments)
+    return DataDir(
+        log=log,
+        db=readable_db,
+        error="; ".join(problems),
+        unwritten=not problems and _is_unwritten(log, readable_db, detector),
+        samples=deepcopy(detector.samples),  # A continued scan adds to its own.
+        tail=tail,
+        last_start=detector.last_start,
+        busy=isinstance(db, ConcurrentWriteError),
+        first_start=detector.first_start,
+        announced=frozenset(detector.announced),
+        unapplied_writes=unapplied.writes if unapplied else None,
+        may_switch_auth=_may_switch_auth(readable_db, unapplied),
+        is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
+        renewed_at=detector.renewals.find_last(log.last_term, log.commit) if log else None,
+        has_older_writes=not is_all_searched,
+        removal_index=detector.removal_index,
+        own_entries=frozenset(detector.own_entries),
+        user_keys=scan.writes.keys,
+        is_bare_control_plane=not problems and is_all_in_wal and has_only_own_objects,
+    )
+
+
+def _summarize_unapplied(log: Log, entries: Entries, applied: int) -> Tail | None:
+    """Summarize the entries above the consistent index; None if they are not counted. Raises DataError."""
+    if log.last_index - applied > MAX_COUNTED:
+        return None  # Decoding them would take too long.
+    if log.first_index is not None and log.first_index > applied + 1:
+        return None  # Some are in segments that were not read, so the count would be too low.
+    return read_tail(entries.above(applied), applied, log.last_index, ())
+
+
+def _may_switch_auth(db: Db | None, unapplied: Tail | None) -> bool:
+    if db is None or unapplied is None:
+        return False
+    switch = "auth disable" if db.auth_enabled else "auth enable"
+    return switch in dict(unapplied.kinds)
+
+
+def _find_file_problems(db: Db | DataError | None, *, has_segments: bool) -> list[str]:
+    """Return the problem of an unreadable database, or of a WAL or a database without the other."""
     if isinstance(db, DataError):
-        problems.append(f"the database cannot be read: {db}")
-        db = None
-    elif db is None and segments:
-        problems.append("expected a database (member/snap/db) next to the write-ahead log, found none")
-    if db is not None and not segments:
-        problems.append("expected a write-ahead log (member/wal) next to the database, found none")
-    if log and log.needs_more:
+        return [f"the database cannot be read: {db}"]
+    if db is None and has_segments:
+        return ["expected a database (member/snap/db) next to the write-ahead log, found none"]
+    if db is not None and not has_segments:
+        return ["expected a write-ahead log (member/wal) next to the database, found none"]
+    return []
+
+
+def _find_wal_problems(log: Log, applied: int, segment_count: int) -> list[str]:
+    """Return the problems of a WAL that could be read, but lacks entries. `applied` is 0 without a database."""
+    problems = []
+    if log.needs_more:
         problems.append(
-            f"expected an entry in the newest {len(segments)} segments of the write-ahead log, found none: "
+            f"expected an entry in the newest {segment_count} segments of the write-ahead log, found none: "
             "more segments must be read"
         )
-    if log and log.commit > log.last_index:
+    if log.commit > log.last_index:
         problems.append(
             f"expected the WAL to reach its commit index {log.commit}, found {log.last_index} as its last entry: "
             "committed entries are missing, and etcd would panic"
         )
-    if log and db and (db.consistent_index or 0) > log.last_index:
+    if applied > log.last_index:
         problems.append(
-            f"its database (member/snap/db) is ahead of its WAL: expected entry {db.consistent_index} in member/wal, "
+            f"its database (member/snap/db) is ahead of its WAL: expected entry {applied} in member/wal, "
             f"found {log.last_index} as the last, so etcd would skip a leader's entries in between"
         )
-    # The WAL must be known from its first entry, and the store must be empty. Otherwise the member may just be lagging.
-    known = log is not None and (log.first_index == 1 or log.last_index == 0)
-    fresh = not problems and known and db is not None and db.revision <= 1
-    unwritten = fresh and not detector.wrote
-    is_all_in_wal = (
-        known and log is not None and db is not None and not log.is_restored and db.revision <= log.last_index
-    )
-    switch = "auth disable" if db and db.auth_enabled else "auth enable"
-    return DataDir(
-        log,
-        db,
-        "; ".join(problems),
-        unwritten,
-        deepcopy(detector.samples),
-        tail,
-        last_start=detector.last_start,
-        busy=busy,
-        first_start=detector.first_start,
-        announced=frozenset(detector.announced),
-        unapplied_writes=unapplied.writes if unapplied else None,
-        may_switch_auth=unapplied is not None and switch in dict(unapplied.kinds),
-        is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
-        renewed_at=detector.renewals.find_last(log.last_term, log.commit) if log else None,
-        has_older_writes=not (is_all_in_wal and all(is_searched_whole(content) for _, content in segments)),
-        removal_index=detector.removal_index,
-        own_entries=frozenset(detector.own_entries),
-        user_keys=writes.keys,
-        is_bare_control_plane=not problems and is_all_in_wal and writes.has_own_objects and not writes.keys,
-    )
+    return problems
+
+
+def _has_every_entry(log: Log) -> bool:
+    """Return whether the WAL was read from the cluster's first entry on, or has never had an entry."""
+    return log.first_index == 1 or log.last_index == 0
+
+
+def _is_unwritten(log: Log | None, db: Db | None, detector: BootstrapDetector) -> bool:
+    """Return whether the WAL and the database both show that no client ever wrote."""
+    if log is None or db is None:
+        return False
+    if not _has_every_entry(log):
+        return False  # An earlier entry may be a write.
+    if db.revision > 1:
+        return False  # An empty store has revision 1. A restored one has keys that are in no entry.
+    return not detector.wrote  # The database may lag, and v2 writes never raise its revision.
+
+
+def _is_all_in_wal(log: Log | None, db: Db | None) -> bool:
+    """Return whether every key in the database was written by an entry that was read."""
+    if log is None or db is None:
+        return False
+    if not _has_every_entry(log):
+        return False
+    if log.is_restored:
+        return False  # The keys of the snapshot are in no entry.
+    return db.revision <= log.last_index  # An entry adds at most one revision.
 
 
 def unreadable(reason: str, *, unread: bool = False) -> DataDir:
