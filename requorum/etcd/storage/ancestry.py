@@ -32,7 +32,9 @@ def is_produced_by(image: Image, stretch: Stretch) -> bool | None:
         return True
     requests = _requests(stretch.between(0, applied))
     has_puts = any(isinstance(write, Put) for request in requests for write in possible_writes(request))
-    return (stretch.first == 1 and applied > 0 and not has_puts) or None
+    if stretch.first == 1 and applied > 0 and not has_puts:
+        return True  # Nothing was put since the WAL began, so no match can be expected.
+    return None
 
 
 def count_writes(entries: Iterable[Entry]) -> int:

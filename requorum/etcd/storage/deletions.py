@@ -81,15 +81,21 @@ def find_suspects(group: DeletionGroup, groups: Sequence[DeletionGroup]) -> list
             break
         if other.first < start or other.first == group.first or other.by_lease:
             continue
-        if any(
-            (_is_encrypted(root) or (has_hidden_owner and root.links[0].owners and not is_controlled_pod(root)))
-            and namespaces & {b"", namespace_of(root.keys[0])}
-            for root in other.roots
-            if len(root.keys) == len(root.links) == 1 and root.created < group.first
-        ):
+        # A dependent is a single object that existed when the deletion began.
+        objects = [root for root in other.roots if len(root.keys) == len(root.links) == 1]
+        if any(root.created < group.first and _may_depend(root, namespaces, has_hidden_owner) for root in objects):
             suspects.append(other)
-            end, has_hidden_owner = max(end, other.last), True
+            end = max(end, other.last)
+            has_hidden_owner = True  # The suspect may own further objects.
     return suspects
+
+
+def _may_depend(root: Event, owner_namespaces: set[bytes], has_hidden_owner: bool) -> bool:
+    if not owner_namespaces & {b"", namespace_of(root.keys[0])}:
+        return False  # An owner is cluster-scoped, or in the namespace of its dependent.
+    if _is_encrypted(root):
+        return True  # Its owners cannot be read.
+    return has_hidden_owner and bool(root.links[0].owners) and not is_controlled_pod(root)
 
 
 def _is_encrypted(event: Event) -> bool:

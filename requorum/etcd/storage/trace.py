@@ -19,10 +19,11 @@ from typing import TypeAlias
 from requorum.etcd.storage.backend import Db, find_buckets, revision_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Meta, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, scan
-from requorum.etcd.storage.mvcc import MAX_LEASE_SECONDS, KeyRange
+from requorum.etcd.storage.mvcc import EQUAL, MAX_LEASE_SECONDS, MOD_REVISION, KeyRange
 from requorum.etcd.storage.protobuf import NUMBER, as_varint, encode_field, parse, signed
 from requorum.etcd.storage.requests import (
     Auth,
+    Compare,
     Delete,
     Grant,
     Put,
@@ -82,58 +83,68 @@ class Trace:
             for entry in self._stretch.between(self._applied + 1, self._stretch.last):
                 if not entry.type and entry.data[:1] not in (_PUT, _TXN):
                     self._note(read_request(entry.data))
-        entries, revisions, seen = self._stretch.between(0, self._applied), self._revisions, self._seen
-        compacted, index = self._db.compact_revision, self._stretch.first + len(entries)
-        revision, changes = next(revisions, _NO_REVISION)
-        newer, matched, is_plausible = 0, index, True
+        entries = self._stretch.between(0, self._applied)
+        revisions, seen, compacted = self._revisions, self._seen, self._db.compact_revision  # for speed
+        index = self._stretch.first + len(entries)
+        revision, changes = next(revisions, _NO_REVISION)  # the newest one that has no entry yet
+        traced_revision = 0  # the oldest one that has an entry
+        traced_index = index
+        is_plausible = True
         for data in entries.requests_backwards():
             index -= 1
             is_match = bool(changes) and _has_puts(data, changes)
+            # A compaction may have left only some records of a transaction. Its other puts must then be checked.
             is_settled = is_match and (revision > compacted or data[:1] == _PUT)
-            if not is_settled and self._is_skipped(data, index, revision, changes, is_match=is_match):
+            if not is_settled and self._try_skip(data, index, revision, changes, is_match=is_match):
                 if not is_match:
                     continue
                 is_settled = True
             request = None if is_settled else read_request(data)
             if is_match or (request and changes and _can_write(request, changes)):
-                if newer - 1 > revision and newer - 1 > compacted:
+                if traced_revision - 1 > revision and traced_revision - 1 > compacted:
                     return False  # A revision is missing that was never compacted.
                 for key, put in changes:
                     seen[hash(key) & _SLOTS] = seen[hash(put) & _SLOTS] = 1
                     if put:
                         self.has_match = True
-                newer, matched = revision, index
+                traced_revision = revision
+                traced_index = index
                 revision, changes = next(revisions, _NO_REVISION)
-            if request and not self._is_accounted_for(request, revision, changes):
-                is_plausible = False
-                break
-        if is_plausible and not (changes and (self._stretch.needs_no_base or self._is_covered(changes, matched))):
+            if request:
+                if not self._is_accounted_for(request, revision, changes):
+                    is_plausible = False
+                    break
+                self._note(request)
+        if is_plausible and changes:
+            # Revisions are left over. That is only right if they are older than the WAL.
+            is_plausible = not self._stretch.needs_no_base and not self._is_covered(changes, traced_index)
+        if is_plausible:
             return True
         # A forced start discards the entries above the commit index, even if the database has applied them.
-        return any(change.forced and index < change.index <= matched for change in self._stretch.changes)
+        return any(change.forced and index < change.index <= traced_index for change in self._stretch.changes)
 
-    def _is_skipped(self, data: bytes, index: int, revision: int, changes: list[_Change], *, is_match: bool) -> bool:
+    def _try_skip(self, data: bytes, index: int, revision: int, changes: list[_Change], *, is_match: bool) -> bool:
         """Handle a usual request without decoding it, and return whether that was possible."""
-        if not is_match and changes and (not changes[0][1] or changes[0][0] in data):
-            return False
+        if not is_match and changes:
+            key, stored_put = changes[0]
+            if not stored_put or key in data:
+                return False  # It may have made this deletion or written this key, which only decoding can show.
         if _conditional_txn(data):
-            self._undecoded.append(index)
+            self._undecoded.append(index)  # None of its puts is certain, so its keys can be noted later.
             return True
         if revision < self._db.compact_revision and (put := _put_start(data)):
-            return bool(self._seen[hash(data[put.end() : put.end() + put[2][0]]) & _SLOTS])
+            # The compaction has removed the record of this put if its key was changed again.
+            key = data[put.end() : put.end() + put[2][0]]
+            return bool(self._seen[hash(key) & _SLOTS])
         return False
 
     def _is_accounted_for(self, request: Request, revision: int, changes: list[_Change]) -> bool:
         """Return whether the database shows all that a request certainly did. `changes` are the next older ones."""
-        may_refuse = self._has_alarm or self._has_auth
-        if isinstance(request, Grant | Revoke) and self._db.term and request.lease not in self._changed_leases:
-            is_stored = request.lease in self._leases
-            if isinstance(request, Revoke) and is_stored and not may_refuse:
-                return False
-            is_valid = isinstance(request, Grant) and request.lease and request.seconds <= MAX_LEASE_SECONDS
-            if is_valid and not is_stored and not may_refuse:
-                return False
-        for put in () if may_refuse else self._certain_puts(request):
+        if self._has_alarm or self._has_auth:
+            return True  # etcd may have refused it, so it did nothing for certain.
+        if isinstance(request, Grant | Revoke) and self._is_lease_wrong(request):
+            return False
+        for put in self._certain_puts(request):
             if self._seen[hash(_encode_put(put.key, put.value, put.lease)) & _SLOTS]:
                 continue
             # A compaction removes a record only after all older ones of its key, and only if the key changed again.
@@ -141,8 +152,18 @@ class Trace:
                 return False
             if not self._may_change_later(put.key, request):
                 return False
-        self._note(request)
         return True
+
+    def _is_lease_wrong(self, request: Grant | Revoke) -> bool:
+        """Return whether the stored leases contradict a request that etcd has applied."""
+        if not self._db.term:
+            return False  # Before 3.5, the stored index does not show which of these requests were applied.
+        if request.lease in self._changed_leases:
+            return False  # A later entry decides whether the lease exists.
+        if isinstance(request, Revoke):
+            return request.lease in self._leases
+        is_valid = request.lease != 0 and request.seconds <= MAX_LEASE_SECONDS
+        return is_valid and request.lease not in self._leases
 
     def _certain_puts(self, request: Request) -> list[Put]:
         """Return the puts of a request that has no condition, and no operation that could fail."""
@@ -160,6 +181,7 @@ class Trace:
         return puts
 
     def _note(self, request: Request) -> None:
+        """Remember what a request may have changed, because that excuses the older entries which left no trace."""
         if isinstance(request, Grant | Revoke):
             self._changed_leases.add(request.lease)
         elif isinstance(request, SetAlarm):
@@ -189,7 +211,9 @@ class Trace:
         revision only in the bytes of a value. None is needed if those bytes have turned into zeros.
         """
         older = islice(self._revisions, 8 * _WITNESSES)
-        (_, changes), witnesses, has_similar = next(older, _NO_REVISION), set[bytes](), False
+        _, changes = next(older, _NO_REVISION)
+        witnesses: set[bytes] = set()
+        has_similar = False
         for data in self._stretch.between(0, before - 1).requests_backwards():
             for stored, written in _find_similar(data, unexplained):
                 if _ZEROS in stored and _ZEROS not in written:
@@ -198,16 +222,30 @@ class Trace:
             if len(witnesses) == _WITNESSES:
                 break
             key, put = changes[0] if changes else (b"", b"")
-            if key and (not put or key in data) and _can_write(request := read_request(data), changes):
-                if has_similar and put and not self._seen[hash(put) & _SLOTS]:
+            if not key or (put and key not in data):
+                continue  # This entry cannot have written the next older revision, so it need not be decoded.
+            request = read_request(data)
+            if not _can_write(request, changes):
+                continue
+            # A put that a newer revision repeats is no evidence, because this entry may have written that one.
+            if put and not self._seen[hash(put) & _SLOTS]:
+                if has_similar:
                     return True
-                # Clients often repeat a write in vain if it is only meant to create a key, or during an alarm.
-                compares = request.compares if isinstance(request, Txn) else ()
-                is_update = all(compare.target == 2 and not compare.result and compare.number for compare in compares)
-                if is_update and (compares or not self._has_alarm) and put and not self._seen[hash(put) & _SLOTS]:
+                if not self._may_be_futile(request):
                     witnesses.add(put)
-                _, changes = next(older, _NO_REVISION)
+            _, changes = next(older, _NO_REVISION)
         return len(witnesses) == _WITNESSES
+
+    def _may_be_futile(self, request: Request) -> bool:
+        """Return whether clients often repeat such a write in vain: during an alarm, or if it only creates a key."""
+        if isinstance(request, Txn) and request.compares:
+            return not all(map(_guards_update, request.compares))
+        return self._has_alarm
+
+
+def _guards_update(compare: Compare) -> bool:
+    """Return whether a comparison requires a key to exist with a given `mod_revision`."""
+    return compare.target == MOD_REVISION and compare.result == EQUAL and compare.number != 0
 
 
 def _find_similar(data: bytes, changes: list[_Change]) -> Iterator[tuple[bytes, bytes]]:

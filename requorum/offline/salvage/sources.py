@@ -271,6 +271,7 @@ class Sources:
         needs_all = any(base.owner for base in bases)
         log = self._wals.read(0 if needs_all else max((base.index for base in bases), default=0))
         reach = self._search(log, bases, target)
+        # Fetching is slow, so more is read only if needed: all of the members' own WALs, and then old copies.
         if reach is None or not reach.is_current or (target is None and reach.last_index < log.last_index):
             log = self._wals.read()
             reach = self._search(log, bases, target)
@@ -278,13 +279,16 @@ class Sources:
             log = self._wals.read(with_old=True)
             reach = self._search(log, bases, target)
         if target is not None and not (reach and reach.is_current):
+            # A newer database still has that revision in its history, unless it was compacted.
             later = [base for base in self._candidates() if base.revision > target] + self._serving
             past = self._search(log, [base for base in later if base.compacted <= target], target, in_past=True)
             if reach is None or (past and past.is_current and _undoes_deletion(past, target)):
                 reach = past
-        if reach is None or (target is None and self._newer_copy(log, reach)):
+        if reach is None:
             raise self._refusal(log, target, reach)
         if target is None:
+            if self._newer_copy(log, reach):
+                raise self._refusal(log, target, reach)  # A snapshot may have more than this replay.
             return self._replay(reach, reach.timeline.last_revision, log)
         chosen = self._replay(reach, target, log)
         if self._may_be_ambiguous(reach, target, log):
@@ -401,7 +405,8 @@ class Sources:
             if reach is None or reach.timeline.last_revision == 1:
                 continue
             is_whole = not stretch or reach.last_index == stretch.last
-            if is_whole if target is None else target in reach.timeline:
+            is_enough = is_whole if target is None else target in reach.timeline
+            if is_enough:
                 return max([reach, *before_bump], key=lambda candidate: candidate.last_index)
             if is_whole:
                 too_short.add(stretch)
