@@ -44,11 +44,13 @@ def _decode(kind: Any, value: Any, where: str, strict: bool) -> Any:
         if strict and kind in (int, float) and not abs(value) < _LARGEST:
             raise FieldError(where)
         return value
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin in (Union, UnionType):  # the only unions are of the form `X | None`
         return None if value is None else _decode(arguments[0], value, where, strict)
     if origin in (list, tuple) and isinstance(value, list):
-        kinds = arguments[:1] * len(value) if origin is list or arguments[-1] is ... else arguments
+        has_any_length = origin is list or arguments[-1] is ...
+        kinds = arguments[:1] * len(value) if has_any_length else arguments
         if len(kinds) == len(value):
             return origin(_decode(kinds[at], item, f"{where}[{at}]", strict) for at, item in enumerate(value))
     if origin in (dict, Mapping) and isinstance(value, dict):
@@ -56,6 +58,7 @@ def _decode(kind: Any, value: Any, where: str, strict: bool) -> Any:
     if isinstance(kind, type) and is_dataclass(kind) and isinstance(value, dict):
         read = [(name, hint) for name, hint, is_required in _fields(kind) if is_required or name in value]
         return kind(**{name: _decode(hint, value.get(name, MISSING), f"{where}.{name}", strict) for name, hint in read})
-    if value is MISSING or (strict and not (origin is Literal and value in arguments)):
+    is_valid_literal = origin is Literal and value in arguments
+    if value is MISSING or (strict and not is_valid_literal):
         raise FieldError(where)
     return value

@@ -103,7 +103,8 @@ def _attempts(records: Sequence[Record], plan: PlanRecorded) -> list[Row]:
     site_actions: set[str] = set()
     for change in ChangeLog(records).changes:
         if change.step not in site_actions:
-            status, text = _RESULTS.get(change.result, UNKNOWN), stable_text(change.shown, plan.placeholders)
+            status = _RESULTS.get(change.result, UNKNOWN)
+            text = stable_text(change.shown, plan.placeholders)
             attempts.append(Row(change.step, change.host, status, done=text))
         if change.shown.startswith(_SITE_ACTION):
             site_actions.add(change.step)
@@ -115,9 +116,11 @@ def _match(rows: list[Row], attempt: Row, *, is_exact: bool) -> bool:
     for index, row in enumerate(rows):
         is_early = is_exact and row.step.startswith(FRESH_SNAPSHOT) and attempt.status == AS_PLANNED
         is_on_host = row.host == attempt.host or row.planned.startswith(_PROMOTION)
-        if row.done or not is_on_host or not (row.step == attempt.step or is_early):
+        is_in_step = row.step == attempt.step or is_early
+        if row.done or not is_on_host or not is_in_step:
             continue
-        if _sorted(row.planned) == _sorted(attempt.done) if is_exact else row.heading == attempt.heading:
+        is_same = (_sorted(row.planned) == _sorted(attempt.done)) if is_exact else (row.heading == attempt.heading)
+        if is_same:
             status = DIFFERENT if attempt.status == AS_PLANNED and not is_exact else attempt.status
             rows[index] = replace(row, host=attempt.host, status=status, done=attempt.done)
             return True

@@ -218,7 +218,8 @@ class ProgressDisplay:
     def _render_bars(self) -> str:
         now = self._clock()
         meters = [meter for meter in self._meters.values() if now - meter.began >= BAR_AFTER_SECONDS]
-        if not (meters or self.status) or not self._draws_bars or self._pauses:
+        has_content = meters or self.status
+        if not has_content or not self._draws_bars or self._pauses:
             return ""
         columns = rows = 0
         with suppress(OSError):

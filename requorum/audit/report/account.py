@@ -130,7 +130,8 @@ def _name_fault(report: Report, first: RunOutline) -> str:
         return "A restore was requested"
     if first.verdict == "unfinished":
         return "No member had failed"
-    has_problem = report.repairs or first.verdict != "healthy" or (report.ended and report.ended.exit)
+    has_failed = report.ended and report.ended.exit
+    has_problem = report.repairs or first.verdict != "healthy" or has_failed
     return "A problem was found" if has_problem else "Nothing"
 
 
@@ -256,11 +257,12 @@ def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks
     details = list(tasks)
     if conclusion.tone == "bad":
         headline = "Fix the cause and rerun"
-        if conclusion.headline == "INTERRUPTED" and report.run and report.run.mode in ("recovery", "abort"):
+        mode = report.run.mode if report.run else ""
+        if conclusion.headline == "INTERRUPTED" and mode in ("recovery", "abort"):
             headline = f"Resume the {report.terms.confirmed}"
         elif conclusion.headline in ("INTERRUPTED", "NOT CONFIRMED"):
             headline = "Repeat the command"
-        elif conclusion.briefing and conclusion.briefing.has_next_step and report.run and report.run.mode == "checks":
+        elif conclusion.briefing and conclusion.briefing.has_next_step and mode == "checks":
             # Repeating a check repairs nothing.
             headline = "Take the next step"
             command = f"  {conclusion.next_command}" if conclusion.next_command else ""

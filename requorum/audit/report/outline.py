@@ -213,7 +213,8 @@ def _steps_by_host(report: Report, *, with_verified: bool = False) -> Iterator[S
     """
     for step in report.steps:
         meaning = MEANINGS.get(function_of(step.id))
-        is_verified = with_verified and meaning and meaning.after == "serving" and step.outcome == "passed"
+        leaves_serving = meaning is not None and meaning.after == "serving"
+        is_verified = with_verified and leaves_serving and step.outcome == "passed"
         changes = step.changes if is_verified else step.effective_changes
         hosts = dict.fromkeys(change.host for change in changes) if meaning and meaning.on_all else {}
         yield from (replace(step, host=host) for host in hosts or (step.host,))
@@ -258,7 +259,9 @@ def _states_of_step(step: StepReport, last: str) -> Iterator[StateChange]:
 
 def _actions(report: Report) -> Iterator[Action]:
     for step in _steps_by_host(report):
-        if step.began and step.outcome != "not reached" and (step.effective_changes or step.outcome in _STOPPED):
+        if not step.began or step.outcome == "not reached":
+            continue
+        if step.effective_changes or step.outcome in _STOPPED:
             yield Action(step.id, step.name, step.host, step.began, step.ended or report.last, step.outcome)
 
 

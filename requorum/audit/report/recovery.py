@@ -99,8 +99,10 @@ class Recovery:
 
 
 def recovery_of(report: Report) -> Recovery:
-    runs, run = (*report.earlier, outline_of(report)), report.run
-    if run and run.mode in ("recovery", "abort") and run.recovery != run.run and not report.earlier:
+    runs = (*report.earlier, outline_of(report))
+    run = report.run
+    is_resumed = run is not None and run.mode in ("recovery", "abort") and run.recovery != run.run
+    if run and is_resumed and not report.earlier:
         runs = (RunOutline(run.recovery, "unrecorded"), *runs)  # as in journals of the first release
     return Recovery(runs, tuple(_outages(runs)), _crossing(runs))
 
@@ -162,13 +164,17 @@ def _list_relapses(run: RunOutline) -> list[Outage]:
 
 
 def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
+    """Yield the periods without writes. `current` is the outage that is still open, and may span several runs."""
     current: Outage | None = None
     previous_end = ""
     for run in (run for run in runs if run.surveyed_at):
         was_writable = found_quorum(run) and not run.alarm_until
+        # The survey of this run may show that the open outage has ended in the meantime.
         if current and found_quorum(run) and (was_writable or not run.writable_at):
             yield replace(current, end="survey", over_by=run.surveyed_at)
-            current, previous_end = None, run.surveyed_at
+            current = None
+            previous_end = run.surveyed_at
+        # The run may cause an outage, or find one.
         if current is None and (stopped := _stopped_by_run(run)):
             current = Outage(stopped, stopped, stopped, is_intended=True)
         elif previous_end and was_writable:
@@ -177,10 +183,12 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
             # A host whose clock is ahead can report a time after the survey.
             is_plausible = previous_end < run.leader_lost_at < run.surveyed_at
             current = Outage(run.leader_lost_at if is_plausible else run.surveyed_at, run.surveyed_at, run.surveyed_at)
+        # The run may end the outage. Only a verified write closes it.
         if current and run.writable_at:
             yield replace(current, ended=run.writable_at, end="write")
             yield from (Outage(began, ended, ended, "write") for began, ended in run.relapses)
-            current, previous_end = None, run.writable_at
+            current = None
+            previous_end = run.writable_at
         elif current and current.is_intended and run.result == "aborted":
             current = replace(current, ended=_restarted_by_abort(run))
         elif current and _starts_new_cluster(run):  # the new cluster may have served writes that no run verified
@@ -191,9 +199,13 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
 
 def _crossing(runs: Sequence[RunOutline]) -> Crossing:
     """Return the first change of the member list. A later survey settles one whose result was not recorded."""
-    crossing, is_unseen = Crossing(), False
+    crossing = Crossing()
+    is_unseen = False
     for run in runs:
-        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and not _starts_new_cluster(run))
+        if not run.began:
+            is_unseen = True
+        elif run.found_past_no_return is not None or _starts_new_cluster(run):
+            is_unseen = False
         if is_unseen and run.no_return == "passed":  # a run without a journal may have done so before
             return Crossing("passed")
         if run.found_past_no_return:

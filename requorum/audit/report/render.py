@@ -34,7 +34,8 @@ def read_report(directory: Path) -> Report:
     OSError if the journal cannot be read, and RenderError.
     """
     entries: list[Entry] = []
-    line, fault = 0, ""
+    line = 0
+    fault = ""
     try:
         entries.extend(Journal(directory / JOURNAL).entries(strict=True))
     except VerificationError as error:
@@ -122,10 +123,10 @@ def _may_render(verification: Verification, missing: list[str]) -> bool:
 
 
 def _is_harmless(finding: Finding, verification: Verification) -> bool:
+    if finding.path.startswith("backup/"):
+        return True
     is_report = finding.path.partition("/")[0] in _RENDERED
-    return finding.path.startswith("backup/") or (
-        is_report and finding.kind == "removed" and verification.seal is not None
-    )
+    return is_report and finding.kind == "removed" and verification.seal is not None
 
 
 def _render(directory: Path, missing: list[str], removed: list[str], seal: Seal | None) -> list[str]:
