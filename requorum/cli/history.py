@@ -75,7 +75,8 @@ def _read_cluster(inventory: Inventory, reports: Path, snapshot: str) -> History
 
 def run(args: argparse.Namespace) -> int:
     identities = identities_of(args)
-    if args.paths and (args.inventory or args.restore or args.reports or args.ask_pass or args.ask_become_pass):
+    cluster_options = (args.inventory, args.restore, args.reports, args.ask_pass, args.ask_become_pass)
+    if args.paths and any(cluster_options):
         args.parser.error(
             "Paths cannot be combined with -i, --restore, --reports or a password. Give each file as a path."
         )

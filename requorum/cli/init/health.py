@@ -28,7 +28,9 @@ def is_cluster_healthy(draft: Draft, probes: Mapping[str, Probe]) -> bool:
 
 def is_serving(api: Api) -> bool:
     """Return whether a member is a voter with quorum, and has no alarm."""
-    return api.is_healthy and api.status is not None and not api.status.errors and not api.status.is_learner
+    if not api.is_healthy or api.status is None:
+        return False
+    return not api.status.errors and not api.status.is_learner
 
 
 def _ask_member(host: DraftHost, draft: Draft) -> Api | None:
@@ -50,8 +52,12 @@ def _is_whole_cluster(answers: Sequence[Api | None]) -> bool:
     own_ids = set()
     member_lists = []
     for api in answers:
-        if api is None or api.status is None or api.members is None or not is_serving(api):
+        if api is None or not is_serving(api):
+            return False
+        if api.status is None or api.members is None:
             return False
         own_ids.add(api.status.member_id)
         member_lists.append({member.id for member in api.members.members})
-    return len(own_ids) == len(answers) and all(listed == own_ids for listed in member_lists)
+    if len(own_ids) != len(answers):
+        return False  # Two hosts have responded as the same member.
+    return all(listed == own_ids for listed in member_lists)

@@ -47,7 +47,8 @@ def probe(host: DraftHost, other_user: str | None = None, seconds: float = PROBE
         with closing(Remote(detected, connect_seconds=seconds)) as remote:
             return Probe(detected, True, is_master=remote.run(_IS_MASTER).exit == 0)
     except RemoteError as error:
-        if isinstance(error, LoginRefusedError) and not error.jump and other_user and host.ssh.user is None:
+        is_refused_by_host = isinstance(error, LoginRefusedError) and not error.jump
+        if is_refused_by_host and other_user and host.ssh.user is None:
             second = probe(replace(host, ssh=replace(host.ssh, user=other_user)), seconds=seconds)
             if second.logged_in:
                 return second
