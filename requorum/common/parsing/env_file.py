@@ -187,24 +187,33 @@ def _read_as_systemd(text: str, path: str, version: int) -> Iterator[Assignment]
         at = match.end()
         if match[2]:
             word = _systemd_value(text, at, path, version)
-            at, key = word.end, match[1].rstrip(" \t")
+            at = word.end
+            key = match[1].rstrip(" \t")
             if NAME.fullmatch(key):
                 yield Assignment(word.value, word.start, word.end, word.line, word.spans, key)
 
 
 def _systemd_value(text: str, start: int, path: str, version: int) -> Word:
     """Read quoted parts, then an unquoted rest in which quotes are ordinary characters."""
-    word, at, end, quote_char, is_bare = WordBuilder(start), start, start, "", False
+    word = WordBuilder(start)
+    at = start
+    end = start
+    quote_char = ""
+    is_bare = False
     while at < len(text) and (quote_char or text[at] not in "\r\n"):
-        char, after, step = text[at], text[at + 1 : at + 2], 1
+        char = text[at]
+        after = text[at + 1 : at + 2]
+        step = 1
         is_blank = not quote_char and char in " \t"
+        opens_quote = not quote_char and not is_bare and char in "'\""
         if char == "\\" and (not quote_char or version < _QUOTES_CHANGED):
-            step, is_bare = 2, not quote_char
+            step = 2
+            is_bare = not quote_char
             word.add(after.strip("\r\n"), at, at + step)
         elif char == "\\" and quote_char == '"' and after in '"\\`$\n':
             step = 2
             word.add(after.strip("\n"), at, at + step)
-        elif char == quote_char or (not quote_char and not is_bare and char in "'\""):
+        elif char == quote_char or opens_quote:
             quote_char = "" if quote_char else char
         elif is_bare or not is_blank:
             is_bare = not quote_char
@@ -214,6 +223,7 @@ def _systemd_value(text: str, start: int, path: str, version: int) -> Word:
     if quote_char and version >= _QUOTES_CHANGED:
         # systemd would take the rest of the file for the value, which is never intended.
         raise _line_error(text, path, start, f"a closing {quote_char}")
+    # `end` follows the last character that is not an unquoted blank. The blanks after it are dropped.
     length = sum(begin < end for begin, _ in word.spans)
     word.value, word.spans = word.value[:length], word.spans[:length]
     return word.build(text, end)
@@ -221,7 +231,8 @@ def _systemd_value(text: str, start: int, path: str, version: int) -> Word:
 
 def _read_as_docker(text: str, path: str) -> Iterator[Assignment]:
     for match in _DOCKER_LINE.finditer(text):
-        key, value = match[1], match[2]
+        key = match[1]
+        value = match[2]
         if key.startswith("#") or (not key and value is None):
             continue
         if not key or " " in key or "\t" in key:
@@ -242,7 +253,8 @@ def _read_as_shell(text: str, path: str) -> Iterator[Assignment]:
 
 def _shell_assignments(text: str, path: str, command: ShellCommand, known: dict[str, str]) -> Iterator[Assignment]:
     """Yield the assignments of one command, and enter them in `known`."""
-    words, expected = command.words, "NAME=VALUE or a comment, as a shell sources this file"
+    words = command.words
+    expected = "NAME=VALUE or a comment, as a shell sources this file"
     if not words or command.operator not in ("", "\n", ";"):
         raise _line_error(text, path, command.end, expected)
     if _NO_EFFECT.fullmatch(" ".join(word.value for word in words)):

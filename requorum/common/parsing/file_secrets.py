@@ -108,14 +108,17 @@ def _mark_arguments(marks: Marks, text: str, words: Sequence[Word]) -> None:
     """Mark the words of a command, which may be flags, their values, assignments or a script for `sh -c`."""
     values = [word.value for word in words]
     for at, word in enumerate(words):
-        value, before = word.value, values[at - 1] if at else ""
-        flag, flag_before = _FLAG.match(value), _FLAG.fullmatch(before)
+        value = word.value
+        before = values[at - 1] if at else ""
+        flag = _FLAG.match(value)
+        flag_before = _FLAG.fullmatch(before)
+        follows_harmless_flag = flag_before and flag_before[1] in HARMLESS_SETTINGS and not flag_before[2]
         inner: Marks = {}
         if flag and flag[1] in HARMLESS_SETTINGS:
             inner = _with_name(flag.end(), _harmless_marks(value[flag.end() :]))
         elif flag and value.startswith("--"):
             inner = _with_name(flag.end(), {})
-        elif flag_before and flag_before[1] in HARMLESS_SETTINGS and not flag_before[2] and value[:1] != "-":
+        elif follows_harmless_flag and not value.startswith("-"):
             inner = _harmless_marks(value)
         elif re.fullmatch(r"-[a-z]*c", before) and any(map(_SHELL.fullmatch, values[:at])):
             inner = _script_marks(value)

@@ -59,9 +59,14 @@ def commands(text: str, variables: Mapping[str, str]) -> Iterator[ShellCommand]:
 
 def read_word(text: str, start: int, variables: Mapping[str, str]) -> ShellWord:
     """Return the word that starts at an offset. Raises ShellSyntaxError."""
-    word, at, quote, is_known = WordBuilder(start), start, "", True
+    word = WordBuilder(start)
+    at = start
+    quote = ""
+    is_known = True
     while at < len(text) and (quote or text[at] not in " \t\n;&|()<>"):
-        char, after, end = text[at], text[at + 1 : at + 2], at + 1
+        char = text[at]
+        after = text[at + 1 : at + 2]
+        end = at + 1
         if char == quote or (not quote and char in "'\""):
             quote = "" if quote else char
         elif quote == "'":
@@ -70,17 +75,21 @@ def read_word(text: str, start: int, variables: Mapping[str, str]) -> ShellWord:
             end += 1
             word.add(after.strip("\n"), at, end)
         elif match := _VARIABLE.match(text, at):
-            end, value = match.end(), variables.get(match[1] or match[2])
+            end = match.end()
+            value = variables.get(match[1] or match[2])
             is_known &= value is not None and not (match[1] and text.startswith("\\\n", end))
-            word.add(match[0] if value is None else value or (match[4] if match[3] == ":-" else ""), at, end)
+            default = match[4] if match[3] == ":-" else ""
+            word.add(match[0] if value is None else value or default, at, end)
         elif expansion := _EXPANSION.match(text, at):
-            end, is_known = expansion.end(), False
+            end = expansion.end()
+            is_known = False
             word.add(expansion[0], at, end)
         elif _NESTED.match(text, at) or (char == "$" and not quote and after in ("'", '"')):
             raise ShellSyntaxError(line_at(text, at), "an expansion that only a shell can evaluate")
         else:
             is_known &= bool(after) or char != "\\"  # bash sometimes drops a backslash that ends the text
-            is_known &= not (char == "~" and not quote and word.value[-1:] in ("", "=", ":"))
+            is_home_directory = char == "~" and not quote and word.value[-1:] in ("", "=", ":")
+            is_known &= not is_home_directory
             word.add(char, at, end)
         at = end
     if quote:

@@ -38,7 +38,8 @@ def redact_yaml(text: str, *, shows_settings: bool = False) -> str:
 
     With `shows_settings`, the harmless settings of etcd's configuration file, or of its container, are left too.
     """
-    parts, at = [], 0
+    parts = []
+    at = 0
     try:
         for start, end, redact in _scalars(text, shows_settings=shows_settings):
             scalar = text[start:end]
@@ -86,6 +87,22 @@ def is_yaml_mapping(text: str) -> bool:
     return bool(re.match(r"---|[%{]|[^\s\[=]+\s*:(\s|$)", first.removeprefix("\ufeff")))
 
 
+def _choose_redaction(keys: tuple[str, ...], value: str, *, shows_settings: bool) -> Callable[[str], str]:
+    """Return the function that redacts the value under these keys. Whatever is not recognized is hidden."""
+    is_timing = keys[-2:-1] == ("livenessProbe",) and value.isdigit()
+    if is_timing or keys[-2:] in _ENDPOINT_LISTS:
+        return _redact_harmless
+    if not shows_settings or not keys:
+        return _redact_all
+    if keys[-1] in HARMLESS_SETTINGS and keys[:-1] in ((), *_TLS_SECTIONS):  # etcd's own configuration file
+        return _redact_harmless
+    if keys[0] == "services" or keys[0].startswith("x-"):  # a Compose project
+        return _redact_variable if keys[-1] in HARMLESS_VARIABLES else _redact_in_project
+    if keys[:2] == ("spec", "containers") and keys[2:] in (("command",), ("args",)):  # a pod's manifest
+        return _redact_argument
+    return _redact_all
+
+
 def _scalars(text: str, *, shows_settings: bool) -> Iterator[tuple[int, int, Callable[[str], str]]]:
     """Yield the start and end of each scalar or alias, and the function that redacts it."""
     # For each open mapping: its current key, or None if a key comes next. For a sequence: "".
@@ -102,17 +119,8 @@ def _scalars(text: str, *, shows_settings: bool) -> Iterator[tuple[int, int, Cal
             del path[-1], is_mapping[-1]
         elif isinstance(event, yaml.NodeEvent) and event.start_mark and event.end_mark:
             keys = tuple(key for key in path if key)
-            is_timing = keys[-2:-1] == ("livenessProbe",) and value.isdigit()
-            is_setting = bool(keys) and keys[-1] in HARMLESS_SETTINGS and keys[:-1] in ((), *_TLS_SECTIONS)
-            is_shown = (
-                path[-1:] == [None] or is_timing or keys[-2:] in _ENDPOINT_LISTS or (shows_settings and is_setting)
-            )
-            is_argument = (
-                shows_settings and keys[:2] == ("spec", "containers") and keys[2:] in (("command",), ("args",))
-            )
-            redact = _redact_harmless if is_shown else _redact_argument if is_argument else _redact_all
-            if shows_settings and not is_shown and keys and (keys[0] == "services" or keys[0].startswith("x-")):
-                redact = _redact_variable if keys[-1] in HARMLESS_VARIABLES else _redact_in_project
+            is_key = path[-1:] == [None]
+            redact = _redact_harmless if is_key else _choose_redaction(keys, value, shows_settings=shows_settings)
             yield event.start_mark.index, event.end_mark.index, redact
         if path and is_mapping[-1]:
             path[-1] = value if path[-1] is None else None
