@@ -164,7 +164,8 @@ def _has_ansible_groups(root: yaml.MappingNode) -> bool:
     for name, group in groups.items():
         keys = [key.value for key, _ in group.value] if isinstance(group, yaml.MappingNode) else []
         is_own = name.startswith("x-") or hints.likely_meant(name, hints.TOP_FIELDS)
-        if name == "all" or "children" in keys or "vars" in keys or ("hosts" in keys and not is_own):
+        has_group_keys = "children" in keys or "vars" in keys
+        if name == "all" or has_group_keys or ("hosts" in keys and not is_own):
             return True
     return False
 
@@ -185,16 +186,14 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
     line = mark.line + 1 if mark else 1
     lines = text.splitlines()
     source_line = lines[line - 1] if line <= len(lines) else ""
-    begun = (
-        error.context_mark.line + 1 if error.context_mark and error.context == "while scanning a simple key" else line
-    )
+    context_line = error.context_mark.line + 1 if error.context_mark else line
+    begun = context_line if error.context == "while scanning a simple key" else line
     # The parser's message may quote a part of the password.
-    for number in (line, begun, error.context_mark.line + 1 if error.context_mark else line):
+    for number in (line, begun, context_line):
         if number <= len(lines) and hints.has_password(lines[number - 1]):
             return InventoryError((password_problem(path, number, _FILE_FIELD),))
-    if "\t" in source_line and (
-        "\\t" in fault or source_line[: len(source_line) - len(source_line.lstrip())].count("\t")
-    ):
+    indentation = source_line[: len(source_line) - len(source_line.lstrip())]
+    if "\t" in indentation or ("\t" in source_line and "\\t" in fault):
         return _file_error(path, "spaces", "a tab", "replace tabs with spaces", line)
     # A name that is not followed by a colon and a space is joined to the next line, and the parser reports that line.
     for number in (begun, line - 1):
@@ -208,7 +207,7 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
     elif "undefined alias" in fault:
         fix = "define it first (`&name`), or quote a value that begins with `*`"
     elif error.context == "while scanning a quoted scalar" and error.context_mark and "end of stream" in fault:
-        line = error.context_mark.line + 1
+        line = context_line
         fix = f"close the quote that opens here, in column {error.context_mark.column + 1}"
     elif opened and mark and re.match(r"\[\w+:\w+", text[mark.index :]):
         fix = "put a name that has a range in quotes when it is inside brackets or braces"
@@ -218,8 +217,9 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
         line, fix = begun, "add the colon and a space after the name (`name: value`), or a dash before a list item"
     elif opened and error.problem and ("expected ',' or" in error.problem or "stream end" in error.problem):
         # The parser notices an unclosed bracket further down. Point to where it was opened.
-        at = "" if line == opened.line + 1 else " at the end" if line > len(lines) else f" in line {line}"
-        fault, line = fault + at, opened.line + 1
+        if line != opened.line + 1:
+            fault += " at the end" if line > len(lines) else f" in line {line}"
+        line = opened.line + 1
         bracket = text[opened.index]
         fix = f"close the `{bracket}` in column {opened.column + 1}, or add the missing comma"
     else:

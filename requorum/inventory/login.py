@@ -54,10 +54,15 @@ def has_distinct_ports(login: Ssh, other: Ssh) -> bool:
 
 def _user(value: Value) -> str | None:
     user = value.text("a user name")
+    if user is None:
+        return None
     # `anna@corp.example.com` is a valid account on hosts joined to a domain, but root is never a domain account.
-    at_host = user is not None and user.startswith("root@")
-    if user is not None and (at_host or user.startswith("-") or any(c.isspace() or c in ":/'\"" for c in user)):
-        fix = "write the SSH login name" + ", without '@' and the host, which belongs in etcd.hosts" * at_host
+    has_host = user.startswith("root@")
+    has_invalid_character = any(char.isspace() or char in ":/'\"" for char in user)
+    if has_host or user.startswith("-") or has_invalid_character:
+        fix = "write the SSH login name"
+        if has_host:
+            fix += ", without '@' and the host, which belongs in etcd.hosts"
         value.reject("a user name", fix, "text with a colon" if ":" in user else "")  # as in user:password
         return None
     return user

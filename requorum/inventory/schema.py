@@ -272,7 +272,8 @@ def _rejoin(value: Value | None, hosts: tuple[_Declared, ...]) -> tuple[str, ...
     if value is None:
         return None
     is_host = any(host.name.lower() == value.word for host in hosts)
-    if value.is_null or (not is_host and (value.is_boolean or value.word in ("all", "none", "auto"))):
+    is_keyword = value.is_boolean or value.word in ("all", "none", "auto")
+    if value.is_null or (is_keyword and not is_host):
         value.reject("a list of host names", "write [] to add no host, or leave the field out to add all")
         return None
     expected, names = "a host of this inventory", list[str]()
