@@ -46,7 +46,9 @@ def log_in(endpoint: Endpoint, transport: paramiko.Transport, on_locked: OnLocke
 
 class _Login:
     def __init__(self, endpoint: Endpoint, transport: paramiko.Transport, on_locked: OnLocked | None) -> None:
-        self._endpoint, self._transport, self._on_locked = endpoint, transport, on_locked
+        self._endpoint = endpoint
+        self._transport = transport
+        self._on_locked = on_locked
         self._methods: Sequence[str] = ()  # those that the host offers at this point
         self._tried: list[str] = []
         self._advice: list[str] = []
@@ -137,15 +139,20 @@ class _Login:
 
     def _try_password(self, password: Secret) -> None:
         """Send the password by one method, unless this account has refused it before."""
-        transport, user, account = self._transport, self._endpoint.user, self._endpoint.account
-        accepted, unanswered = credentials.current().accepted, list[str]()
+        transport = self._transport
+        user = self._endpoint.user
+        account = self._endpoint.account
+        accepted = credentials.current().accepted
+        unanswered = list[str]()
         is_sent = self._password_method == "password"
 
         def answer(_title: str, _instructions: str, prompts: Sequence[tuple[str, bool]]) -> list[Secret]:
             nonlocal is_sent
             if not prompts:
                 return []
-            if is_sent or len(prompts) > 1 or prompts[0][1] or not _PASSWORD_PROMPT.search(prompts[0][0]):
+            question, is_echoed = prompts[0]
+            asks_for_password = len(prompts) == 1 and not is_echoed and _PASSWORD_PROMPT.search(question)
+            if is_sent or not asks_for_password:
                 unanswered.extend(prompt.strip() for prompt, _ in prompts)
                 raise paramiko.SSHException("no answer")  # this ends the connection
             is_sent = True
@@ -205,7 +212,8 @@ class _Query(_Handler):  # type: ignore[misc]
     def __init__(self, transport: paramiko.Transport, user: str, blob: bytes) -> None:
         super().__init__(transport)
         self.username, self.auth_method, self.auth_event = user, "publickey", threading.Event()
-        self.blob, self.is_accepted = blob, False
+        self.blob = blob
+        self.is_accepted = False
 
     def _parse_service_accept(self, _: paramiko.Message) -> None:
         request = paramiko.Message()

@@ -212,15 +212,19 @@ class Remote:
         except BaseException:
             pool.release(session)
             raise
-        previous, self._holder = self._holder, session
+        previous = self._holder
+        self._holder = session
         if previous is not None:
             pool.release(previous)
         return line
 
     def _read_first_line(self, script: str, channel: Session) -> str:
-        began, mark = time.monotonic(), wire.new_mark()
-        stdout, stderr = CappedBuffer(NOISE_BYTES), CappedBuffer(NOISE_BYTES)
-        out, err = Marked(mark, stdout), Marked(mark, stderr)
+        began = time.monotonic()
+        mark = wire.new_mark()
+        stdout = CappedBuffer(NOISE_BYTES)
+        stderr = CappedBuffer(NOISE_BYTES)
+        out = Marked(mark, stdout)
+        err = Marked(mark, stderr)
         try:
             with Sudo(self.host) as sudo:
                 command = wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask)
@@ -289,7 +293,8 @@ class Remote:
         size = os.fstat(file.fileno()).st_size if file else 0
         is_private = clients_data or not is_harmless(script)
         call = _Call(recorded, script, seconds, stdin, change, file, size, has_private_output=is_private)
-        stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
+        stdout = CappedBuffer(OUTPUT_BYTES)
+        stderr = CappedBuffer(OUTPUT_BYTES)
 
         def shown() -> tuple[str, str]:
             out = stdout.data
@@ -297,7 +302,8 @@ class Remote:
             return text, as_text(stderr.data)
 
         ended = self._execute_and_report(call, lambda: (stdout.emptied(), stderr.emptied()), shown)
-        out, err = stdout.data, stderr.data
+        out = stdout.data
+        err = stderr.data
         truncated = stdout.truncated or stderr.truncated
         return Result(script, ended.exit, as_text(out), as_text(err), round(ended.seconds * 1000), truncated, out, err)
 
@@ -443,7 +449,8 @@ class Remote:
         with self._lock:
             if self._pool is not None and not self._pool.is_alive:
                 self._pool.close()
-                self._pool, self._was_disconnected = None, True
+                self._pool = None
+                self._was_disconnected = True
             if self._pool is None:
                 pool = SessionPool(self._open)
                 if self._reclaim_script is not None and self._was_disconnected:
@@ -458,7 +465,8 @@ class Remote:
     def _drop(self, pool: SessionPool) -> None:
         with self._lock:
             if self._pool is pool:
-                self._pool, self._was_disconnected = None, True
+                self._pool = None
+                self._was_disconnected = True
         pool.close()
 
     def _read_sudo_log(self) -> sudo_log.SudoLog:
@@ -499,9 +507,10 @@ class Remote:
                         found=str(error),
                         advice="The command was not sent. Check the host's console.",
                     ) from None
-                # Do not retry after a timeout: an unresponsive host would take just as long again.
                 is_repeatable = self._repeats_commands and not call.change
-                if error.sent and (not may_retry or not is_repeatable or error.timed_out):
+                # Do not retry after a timeout: an unresponsive host would take just as long again.
+                may_send_again = may_retry and is_repeatable and not error.timed_out
+                if error.sent and not may_send_again:
                     raise ConnectionLostError(
                         self.name,
                         expected=f"the result of `{recorded_command(call.shown)}`",
@@ -512,14 +521,16 @@ class Remote:
 
     def _attempt_with_openssh(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit | None:
         """Run a read with the OpenSSH client. Return None if the connection has to do it, and to explain any failure."""
-        sudo, connection = Sudo(self.host), self._connected().first
+        sudo = Sudo(self.host)
+        connection = self._connected().first
         if not isinstance(connection, SshConnection):
             return None
         if self._has_openssh_failed or sudo.may_ask or not openssh.is_usable(connection):
             return None
         stdout, stderr = sinks()
         reports = Reports(self.name, stderr)
-        out, err = Marked(call.mark, reports.counting(stdout)), Marked(call.mark, reports)
+        out = Marked(call.mark, reports.counting(stdout))
+        err = Marked(call.mark, reports)
         command, stdin, wait = self._wrap(call, sudo)
         began = time.monotonic()
         try:
@@ -568,7 +579,8 @@ class Remote:
 
     def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
         reports = Reports(self.name, stderr)
-        out, err = Marked(call.mark, reports.counting(stdout)), Marked(call.mark, reports)
+        out = Marked(call.mark, reports.counting(stdout))
+        err = Marked(call.mark, reports)
         sudo = Sudo(self.host)
         command, stdin, wait = self._wrap(call, sudo)
         dialog = sudo.dialog(call.mark, out, err, needs_line=call.route is not None and call.route.input)

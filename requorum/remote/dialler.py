@@ -60,7 +60,8 @@ class Dialler:
     """Opens the connections to one host. Once the host has responded, each of them gets the full timeout."""
 
     def __init__(self, host: Host, earlier: Silence | None = None, *, seconds: float = TIMEOUT_SECONDS) -> None:
-        self._host, self._seconds = host, seconds
+        self._host = host
+        self._seconds = seconds
         self._changed = threading.Condition()
         self._dials: list[_Dial] = []
         self._first: _Dial | None = None
@@ -89,7 +90,8 @@ class Dialler:
     def handover(self) -> Silence | None:
         """What a worker continues from. It would miss the answer to a first dial that is still open, so it starts over."""
         with self._changed:
-            silence, is_open = self.silence, self.is_provisional and self._first in self._dials
+            silence = self.silence
+            is_open = self.is_provisional and self._first in self._dials
             return replace(silence, seconds=0.0) if silence and is_open else silence
 
     @property
@@ -112,13 +114,15 @@ class Dialler:
             is_proxied = any(hop.proxy_command for hop in (*endpoint.jumps, endpoint))
             # A proxy may be slow, so a brief wait says little unless a whole dial has failed recently.
             is_outdated = self._error and not self._dials and time.monotonic() - self._last_ended > self._seconds
-            if not (self._has_responded or self._is_closed or (is_proxied and is_outdated)):
+            waits_in_full = self._has_responded or self._is_closed or (is_proxied and is_outdated)
+            if not waits_in_full:
                 dial = self._begin(endpoint, is_awaited=True)
                 if self._error is None:
                     self._first = dial
                 is_new = dial is self._first and not self._relied_on
-                patience = PROXY_SECONDS if is_proxied else FIRST_SECONDS if is_new else BRIEF_SECONDS
-                return self._await(dial, endpoint, patience)
+                if is_proxied:
+                    return self._await(dial, endpoint, PROXY_SECONDS)
+                return self._await(dial, endpoint, FIRST_SECONDS if is_new else BRIEF_SECONDS)
         connection = connect(endpoint, self._seconds)
         with self._changed:
             self._note_response(is_alive=True)
@@ -238,7 +242,8 @@ class Dialler:
             if not isinstance(result, UnreachableError) or isinstance(result, LoginRefusedError):
                 self._note_response(is_alive=True)
             elif dial.waiting:
-                self._error, self._has_failed_dial = result, True
+                self._error = result
+                self._has_failed_dial = True
             else:  # a closed port, for example
                 self._note_response(is_alive=False)
             self._changed.notify_all()
@@ -248,7 +253,8 @@ class Dialler:
 
     def _note_response(self, *, is_alive: bool) -> None:
         self.has_returned |= is_alive and self._error is not None
-        self._has_responded, self._relied_on = True, ""
+        self._has_responded = True
+        self._relied_on = ""
 
     @contextmanager
     def _waiting(self, dial: _Dial, hop: Endpoint) -> Iterator[None]:
@@ -268,4 +274,5 @@ class Dialler:
                 dial.waiting = None
             raise
         with self._changed:
-            dial.waiting, self._relied_on = None, ""
+            dial.waiting = None
+            self._relied_on = ""
