@@ -1,6 +1,10 @@
 """What a recovery may lose. Each stage of the diagnosis sets its own part.
 
-Approved plans store the text of `Loss.__str__`, so it must not be reworded. The reports use the value of `Loss.assess`.
+A `Loss` is read in three ways, so a new field may have to be handled in each:
+
+- `__str__` gives the text for the operator.
+- `stable_lines` gives that text as a plan records it. Approved plans are compared with it, so it must not be reworded.
+- `assess` gives the value for the journal and the reports. `_find_extent` decides whether it may say "none".
 """
 
 from __future__ import annotations
@@ -35,6 +39,7 @@ class MissingWrites:
 class Loss:
     """The possible loss of data. It is false if there is nothing to state, as in most refusals."""
 
+    # What the kept history loses. The first three fields are also given by position.
     known: str = ""
     """What the planned action keeps or loses of the data that was read, in sentences."""
     unread: Unread | None = None
@@ -45,45 +50,53 @@ class Loss:
     """Why the kept history loses nothing, in a sentence. It stands in place of the three parts above."""
     uninspected: tuple[str, ...] = ()
     """The hosts whose data could not be read. `why_none` then lacks their evidence."""
-    given_up: tuple[str, ...] = ()
-    """The writes that only damaged data has, with their number. That may change while clients write."""
-    earlier: tuple[str, ...] = ()
-    """What is lost with each survivor of an earlier recovery whose data is gone."""
-    other_histories: str | None = None
-    """What is lost with the histories that are discarded; None if there is only one history."""
-    has_replaced_writes: bool = False
-    """Members that are replaced may have writes that the others lack."""
-    left_out: tuple[str, ...] = ()
-    """The hosts with another history that a salvage does not use."""
-    volatile: tuple[str, ...] = ()
-    """The parts of the text that change while nothing more is lost, such as a time from a log or a live revision."""
     extent: LossExtent = "unknown"
     """What `known` and `notes` amount to."""
     is_past_unknown: bool = False
     """The cluster may have lost writes before this run, for the reason in `known`."""
-    has_other_histories_writes: bool = False
-    """The kept history has every write of the discarded ones."""
-    counts: tuple[str, ...] = ()
-    """How many keys `known` concerns. That may change while clients write."""
     is_salvaged: bool = False
     """The kept data is put together from the files of all members, including the damaged ones."""
+
+    # What is lost with other data, which is discarded or already gone.
+    earlier: tuple[str, ...] = ()
+    """What is lost with each survivor of an earlier recovery whose data is gone."""
+    other_histories: str | None = None
+    """What is lost with the histories that are discarded; None if there is only one history."""
+    has_other_histories_writes: bool = False
+    """The kept history has every write of the discarded ones."""
+    left_out: tuple[str, ...] = ()
+    """The hosts with another history that a salvage does not use."""
+    has_replaced_writes: bool = False
+    """Members that are replaced may have writes that the others lack."""
+    has_lost_writes: bool = False
+    """A comparison has shown that discarded data has writes of its own."""
+
+    # What may change between a plan and its run. A plan records none of it.
+    given_up: tuple[str, ...] = ()
+    """The writes that only damaged data has, with their number. That may change while clients write."""
+    counts: tuple[str, ...] = ()
+    """How many keys `known` concerns. That may change while clients write."""
+    lost_keys: int = 0
+    """How many keys the writes of `has_lost_writes` concern, if that is known."""
+    volatile: tuple[str, ...] = ()
+    """The parts of the text that change while nothing more is lost, such as a time from a log or a live revision."""
+
+    # Better evidence, which replaces parts of the text for the operator. A plan still records the replaced parts.
     why_complete: str = ""
     """Why the data that was not read has no acknowledged write that the kept data lacks, in a sentence.
 
-    It overrules `known`, `unread`, `notes` and `uninspected`, which then only give the lines that a plan records.
+    It overrules `known`, `unread`, `notes` and `uninspected`.
     """
-    forced: ForcedLog | None = None
-    """Set if a voter that returns after the forced start can settle what it had."""
-    has_lost_writes: bool = False
-    """A comparison has shown that discarded data has writes of its own."""
-    lost_keys: int = 0
-    """How many keys those writes concern, if that is known. It may change while clients write."""
     missing: MissingWrites | None = None
-    """It stands in place of `Unread.UNKNOWN`, or of a salvage's `known`. Those then only give the lines of a plan."""
-    is_forced_again: bool = False
-    """An interrupted forced start is repeated. It has already dropped the voters whose writes are in doubt."""
+    """It stands in place of `Unread.UNKNOWN`, or of a salvage's `known`."""
     recalled: str = ""
     """What the run that passed the point of no return has stated. It stands in place of a restated loss."""
+
+    # The forced start.
+    forced: ForcedLog | None = None
+    """Set if a voter that returns after the forced start can settle what it had."""
+    is_forced_again: bool = False
+    """An interrupted forced start is repeated. It has already dropped the voters whose writes are in doubt."""
 
     def with_missing(self, missing: MissingWrites) -> Loss:
         """Return this loss with what the service logs show of the writes that no data has."""
@@ -94,15 +107,18 @@ class Loss:
     def recall(self, earlier: Sequence[RunOutline]) -> Loss:
         """Return this loss with the answer of a recovery's earlier runs, whose evidence may be gone by now."""
         for run in reversed(earlier):
-            first = run.assessed_loss
-            if first is None or first.is_restated or not run.forces or not (first.period or first.extent == "none"):
+            stated = run.assessed_loss
+            if stated is None or stated.is_restated or not run.forces:
                 continue
+            if not stated.period and stated.extent != "none":
+                continue  # That run had no answer to recall.
             if self._is_restated() and run.no_return:
                 return replace(self, recalled=run.loss)
             # Nothing is forced yet. The period still holds if the same WAL is to be kept.
-            is_same_wal = first.forced is not None and replace(first.forced, is_only_doubt=False) == self.forced
-            if is_same_wal and first.period and self.missing and not self.why_complete:
-                return replace(self, missing=MissingWrites(first.period.evidence, first.period))
+            is_same_wal = stated.forced is not None and replace(stated.forced, is_only_doubt=False) == self.forced
+            is_in_doubt = self.missing is not None and not self.why_complete
+            if is_same_wal and stated.period and is_in_doubt:
+                return replace(self, missing=MissingWrites(stated.period.evidence, stated.period))
         return self
 
     @property
@@ -129,9 +145,9 @@ class Loss:
         """Return the value for the journal; None if there is nothing to state."""
         if not self:
             return None
+        read = tuple(name for name in members if name not in self.uninspected)
         complete = self._as_complete()
         if complete and (assessed := complete.assess(members)):
-            read = tuple(name for name in members if name not in self.uninspected)
             return replace(
                 assessed,
                 read=read,
@@ -146,7 +162,7 @@ class Loss:
             extent=self._find_extent(),
             reasons=tuple(uncounted._describe(with_answer=False).splitlines()),
             forecasts=tuple(lines(*self.given_up, *self.counts).splitlines()),
-            read=tuple(name for name in members if name not in self.uninspected),
+            read=read,
             unread=self.uninspected,
             has_unread_writes=has_unread_writes,
             is_restated=self._is_restated(),
@@ -158,24 +174,30 @@ class Loss:
 
     def _find_period(self) -> LossPeriod | None:
         """Return the period of the missing writes, unless another history loses writes, which may be of any time."""
-        if self.missing is None or self.earlier or self.left_out or self.has_replaced_writes:
-            return None
-        if self.other_histories is not None and not self.has_other_histories_writes:
+        if self.missing is None or self.has_replaced_writes or self._may_lose_other_history():
             return None
         return self.missing.period
+
+    def _may_lose_other_history(self) -> bool:
+        if self.earlier or self.left_out:
+            return True
+        return self.other_histories is not None and not self.has_other_histories_writes
+
+    def _is_none_if_all_read(self) -> bool:
+        """Return whether unread data is the only reason for doubt."""
+        return replace(self, unread=Unread.ALL_READ, uninspected=())._find_extent() == "none"
 
     def _is_restated(self) -> bool:
         """Return whether it only says that some data is unread. A resumed run no longer sees whose members those were."""
         if self.is_forced_again:
-            return replace(self, unread=Unread.ALL_READ, uninspected=())._find_extent() == "none"
+            return self._is_none_if_all_read()
         rest = replace(self, uninspected=(), recalled="")
         return rest == SINCE_FORCED or (rest == NO_LOSS and bool(self.uninspected))
 
     def _assess_forced(self) -> ForcedLog | None:
         if self.forced is None:
             return None
-        all_read = replace(self, unread=Unread.ALL_READ, uninspected=())
-        return replace(self.forced, is_only_doubt=all_read._find_extent() == "none")
+        return replace(self.forced, is_only_doubt=self._is_none_if_all_read())
 
     def _find_extent(self) -> LossExtent:
         if self.extent != "since-snapshot" and (self.given_up or self.has_lost_writes or self.lost_keys):
@@ -185,9 +207,7 @@ class Loss:
         # The kept data loses nothing. "None" also needs evidence about all other data.
         if self.unread is Unread.UNKNOWN or (self.why_none and self.uninspected):
             return "unknown"
-        if self.earlier or self.left_out or self._loses_replaced_writes():
-            return "unknown"
-        if self.other_histories is not None and not self.has_other_histories_writes:
+        if self._loses_replaced_writes() or self._may_lose_other_history():
             return "unknown"
         return "none"
 

@@ -301,8 +301,12 @@ class _Judge:
         for backup in backups:
             manifest = backup.manifest
             # A cluster that continues an older backup of its own has existed beside the other one.
-            is_overlapping = own and own.name < backup.name and not own.manifest.lacks and self._is_related(own.name)
-            if manifest.cluster_id == cluster.hex_id or not (_is_from_elsewhere(manifest, cluster) or is_overlapping):
+            is_overlapping = False
+            if own and own.name < backup.name:
+                is_overlapping = not own.manifest.lacks and self._is_related(own.name)
+            is_own = manifest.cluster_id == cluster.hex_id
+            is_namesake = not is_own and (_is_from_elsewhere(manifest, cluster) or is_overlapping)
+            if not is_namesake:
                 kept.append(backup)
         if backups and not kept and not cluster.restore:
             reason = (

@@ -137,25 +137,37 @@ def add_performance(
     Args:
         given_up: The members with intact data that the diagnosis gives up, only because the operator asks for it.
     """
-    if run.request.defragment and performance.relief is None and not _is_only_slow(diagnosis, performance):
+    cannot_defragment = run.request.defragment and performance.relief is None
+    if cannot_defragment and not _is_only_slow(diagnosis, performance):
         # The advice of any other problem is meant for a recovery, which this run must never turn into.
         return replace(diagnosis, problems=(), advice=()).refused([explain_unhealthy()])
     if not performance.members:
         return diagnosis
     run.journal.add(performance.as_record())
-    slow = performance.speed.failures
-    # Beside a member that is too slow, one that is slow only now and then may stop serving too.
-    explained = performance.slow_hosts if slow else set()
-    diagnosis = _without_symptoms(diagnosis.with_plan(performance), explained)
-    if slow and diagnosis.verdict is Verdict.HEALTHY:
-        meaning = "The cluster has quorum, but is too slow."
-        diagnosis = replace(diagnosis, verdict=Verdict.DEGRADED, meaning=meaning, may_continue=False)
+    diagnosis = diagnosis.with_plan(performance)
+    if performance.speed.failures:
+        diagnosis = _add_slowness(diagnosis, performance)
     if run.mode == "checks":  # The checks report each finding in their own steps.
         return diagnosis
 
     diagnosis = diagnosis.refused(_check_given_up(performance, given_up))
     if run.request.defragment or performance.relief:
         diagnosis = _add_relief(diagnosis, performance)
+    return _add_findings(run, diagnosis, performance)
+
+
+def _add_slowness(diagnosis: SomeDiagnosis, performance: Performance) -> SomeDiagnosis:
+    """Return the diagnosis of a cluster in which a member is too slow."""
+    # Beside a member that is too slow, one that is slow only now and then may stop serving too.
+    diagnosis = _without_symptoms(diagnosis, performance.slow_hosts)
+    if diagnosis.verdict is not Verdict.HEALTHY:
+        return diagnosis
+    meaning = "The cluster has quorum, but is too slow."
+    return replace(diagnosis, verdict=Verdict.DEGRADED, meaning=meaning, may_continue=False)
+
+
+def _add_findings(run: BaseRun, diagnosis: SomeDiagnosis, performance: Performance) -> SomeDiagnosis:
+    """Add the findings, and journal the warnings. A failure is only a warning in a run that has work to do."""
     if diagnosis.acts:
         # Advice on the size would describe what this run does, or a state that it ends.
         sizes = [replace(problem, remedy="") for problem in performance.size.having("failure", "warning")]
@@ -164,7 +176,7 @@ def add_performance(
         warnings = performance.size.having("failure", "warning")
     else:
         warnings = [*performance.speed.having("warning"), *performance.size.having("warning")]
-        diagnosis = diagnosis.refused([*slow, *performance.size.failures])
+        diagnosis = diagnosis.refused([*performance.speed.failures, *performance.size.failures])
     warnings = [with_code(problem) for problem in warnings]
     for problem in warnings:  # Allure shows no evidence of a verdict, but it does show notes.
         run.journal.add(Noted("", problem.host, str(replace(problem, host=""))))

@@ -54,8 +54,11 @@ class SnapshotSource:
         """
         self.backup: Backup | None = None
         """The backup that the snapshot is from, if any. It is set once there is a result."""
-        self._is_upload, self._identities = is_upload, identities
-        self._text, self._cluster, self._remotes = text, cluster, remotes
+        self._is_upload = is_upload
+        self._identities = identities
+        self._text = text
+        self._cluster = cluster
+        self._remotes = remotes
         self._cleanup = ExitStack()
         self._outcome = start_daemon(self._run, name="requorum-snapshot")
 
@@ -119,7 +122,8 @@ class SnapshotSource:
     def _read_file(self, path: Path, label: str) -> Snapshot:
         """Read a file that may be encrypted or packed."""
         with reading(label), path.open("rb") as file:
-            is_encrypted, modified = file.read(len(AGE_MAGIC)) == AGE_MAGIC, path.stat().st_mtime
+            is_encrypted = file.read(len(AGE_MAGIC)) == AGE_MAGIC
+            modified = path.stat().st_mtime
         if is_encrypted:
             copy_plain(LocalFolder(path.parent), path.name, self._plain, self._identities, label=label)
             path = self._plain
@@ -154,7 +158,8 @@ class SnapshotSource:
         return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
 
     def _not_found(self) -> SnapshotError:
-        summary, remedy = f"{self._text} does not exist on the control node.", SOURCES
+        summary = f"{self._text} does not exist on the control node."
+        remedy = SOURCES
         if match := re.fullmatch(r"(?:[^/:@]+@)?([^/:]+):(.+)", self._text):
             short = [name for name in self._remotes if name.partition(".")[0] == match[1]]
             near = short or difflib.get_close_matches(match[1], self._remotes, n=1)
@@ -176,7 +181,8 @@ class SnapshotSource:
         raise _no_single_snapshot(str(directory), "", snapshots)
 
     def _from_backup(self, backup: Backup) -> Snapshot:
-        manifest, stored = backup.manifest, backup.manifest.stored_name(SNAPSHOT)
+        manifest = backup.manifest
+        stored = backup.manifest.stored_name(SNAPSHOT)
         self.backup, label = backup, str(backup.location / stored)
         if manifest.is_encrypted or not backup.is_local:
             copy_from_backup(backup, SNAPSHOT, self._plain, self._identities)

@@ -44,7 +44,9 @@ class CreateKeys(Change[Access]):
     def do(self, shell: Access) -> bool:
         client = self.connect(shell)
         pending = self.pairs
-        operations, size, window = _OPERATIONS, _REQUEST_BYTES, _TRIP_BATCHES
+        operations = _OPERATIONS
+        size = _REQUEST_BYTES
+        window = _TRIP_BATCHES
         with progress.task("Write the keys", self.host, total=len(pending), unit="keys") as task:
             while pending := [pair for pair in pending if pair.key not in self.outcomes]:
                 task.update(len(self.pairs) - len(pending))
@@ -54,7 +56,8 @@ class CreateKeys(Change[Access]):
                 window = min(_TRIP_BATCHES, 2 * count + 1)  # What follows a rejected batch was sent in vain.
                 if count == len(batches):
                     continue
-                batch, known = batches[count], len(self.outcomes)
+                batch = batches[count]
+                known = len(self.outcomes)
                 keys = [pair.key for pair in batch]
                 if "too large" in error or "larger than max" in error:
                     if len(batch) == 1:
