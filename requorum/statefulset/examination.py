@@ -199,7 +199,9 @@ def record_store(run: StatefulSetRun) -> None:
 
 def describe_replica(replica: Replica, volume: Volume | None) -> dict[str, str]:
     """Return a member's cells in the members table. A dash stands for a value that was not read."""
-    revision = replica.revision or (volume and volume.has_writes and volume.revision)
+    revision = replica.revision
+    if not revision and volume and volume.has_writes:
+        revision = volume.revision
     etcd = "down"
     if replica.is_serving:
         etcd = "serving"

@@ -99,8 +99,10 @@ def with_performance(run: StatefulSetRun) -> Diagnosis:
     running = []
     for name, replica in survey.replicas.items():
         pod = replica.pod
-        if pod is None or not replica.is_running or replica.obstacle or replica.node_error or name in survey.fenced:
+        if pod is None or not replica.is_running or name in survey.fenced:
             continue
+        if replica.obstacle or replica.node_error:
+            continue  # It cannot be asked.
         if replica.status and replica.status.is_learner:
             continue  # It refuses the test request, and no commit waits for it.
         settings = survey.workload.settings(name, pod)

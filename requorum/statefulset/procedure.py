@@ -89,7 +89,8 @@ class Recovery(Description[StatefulSetRun]):
             yield from self._describe_rebuild()
         elif work.start:
             yield "Start", f"{', '.join(work.start)}, in new pods and with the present data."
-        if work.start and survey.workload.replicas != len(survey.replicas) and not (work.fenced or survey.fenced):
+        has_fence = work.fenced or survey.fenced
+        if work.start and survey.workload.replicas != len(survey.replicas) and not has_fence:
             yield "Scale", f"The StatefulSet goes from {survey.workload.replicas} to {len(survey.replicas)} replicas."
         if work.repairs and not work.forecast:
             yield "Back up", "A snapshot is saved on this machine and verified, before any data or member is changed."

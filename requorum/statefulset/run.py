@@ -224,6 +224,7 @@ class StatefulSetRun(BaseRun):
         return tuple(name for name in self.inventory.pods if name in chosen)
 
     def _roles(self) -> dict[On, bool | Sequence[str]]:
+        """The pods of each role, or whether the steps of a role that has no pods are to run."""
         roles: dict[On, bool | Sequence[str]] = {On.CONTROL_NODE: True, On.MEMBERS: self.inventory.pods}
         roles[On.WITH_TLS] = tuple(self.certificates)
         if not self.acts:

@@ -27,7 +27,9 @@ def look_up_pod(temporary: TemporaryPods, survey: Survey, *, is_ready: bool) -> 
     workload = survey.workload
     for replica in survey.replicas.values():
         pod = replica.pod
-        is_listed = pod and pod.address and pod.labels and not (pod.is_terminating or pod.has_ended)
+        if pod is None or pod.is_terminating or pod.has_ended:
+            continue
+        is_listed = pod.address and pod.labels
         if is_listed and not replica.node_error and replica.is_ready == is_ready:
             return _look_up(temporary.client(workload, pod), replica.settings.peer_host)
 

@@ -75,8 +75,8 @@ class RemoveMarker(ClusterChange):
             now = datetime.now(timezone.utc)
             lineage = Lineage.of(self.workload).after_rebuild(rebuild.restored.cluster_id, rebuild.old_ids, now)
             operations.append(setting(annotation_path(LINEAGE), lineage.text()))
-        if self.serving and rebuild and rebuild.request and rebuild.restored:
-            record = describe_restore(rebuild.request, rebuild.restored.cluster_id)
-            revision = session.etcdctl(self.workload, self.serving).revision()
-            operations.append(setting(annotation_path(LAST_RESTORE), f"{record} at revision {revision}"))
+            if rebuild.request:
+                record = describe_restore(rebuild.request, rebuild.restored.cluster_id)
+                revision = session.etcdctl(self.workload, self.serving).revision()
+                operations.append(setting(annotation_path(LAST_RESTORE), f"{record} at revision {revision}"))
         session.lock.release_with(*operations)

@@ -50,7 +50,8 @@ def _hold(session: Session, workload: Workload, name: str, pod: Pod | None) -> b
             session.create_pod(workload, placeholder_pod(workload, name, session.model_of(name)))
         return False
     is_outdated = pod.is_placeholder and _has_volume(session, workload, name)
-    if pod.is_ours and not (pod.has_ended or pod.is_terminating or is_outdated):
+    is_going = pod.has_ended or pod.is_terminating
+    if pod.is_ours and not is_going and not is_outdated:
         return True
     session.kubectl.delete_pod(pod)
     return False
@@ -179,6 +180,7 @@ class MountVolume(ClusterChange):
 def require_stopped(session: Session, name: str) -> Pod:
     """Return the pod that keeps a member from running. Raises ChangeFailedError if it is gone."""
     pod = session.pod(name)
+    # etcd cannot run in Requorum's own pod, or in a parked one, whose image does not exist.
     if pod is None or pod.is_terminating or not (pod.is_ours or pod.is_parked):
         raise ChangeFailedError(f"Something has deleted the pod {name}, so etcd may be using its volume again.")
     return pod

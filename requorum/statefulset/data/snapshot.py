@@ -69,7 +69,8 @@ class Ingredients:
         if names := self.copies.list_with_v2_data():
             loss = f"Any v2 keys and users of {', '.join(names)} are lost, because a rebuild restores only v3 data."
             forecast = forecast.with_loss(loss)
-        if is_serving and (self.given or self._target) and self.volumes:
+        is_requested = self.given or self._target
+        if is_serving and is_requested and self.volumes:
             return forecast.with_loss(_STILL_SERVING)
         return forecast
 

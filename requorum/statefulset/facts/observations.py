@@ -126,7 +126,8 @@ def _select_changeable(template: PodObservation) -> Observation:
     values = {}
     for flag, value in template.values.items():
         is_listener = shows_next_start and (flag == "listen-client-urls" or flag.endswith("-file"))
-        if flag == FORCE_FLAG or is_listener or (value and flag in ("quota-backend-bytes", "initial-cluster")):
+        is_quota_or_members = flag in ("quota-backend-bytes", "initial-cluster")
+        if flag == FORCE_FLAG or is_listener or (value and is_quota_or_members):
             values[flag] = value
     return Observation(template.origin).adding(values)
 
