@@ -130,7 +130,8 @@ class Controller(StepRunner):
             hooks_of(self.run).begin_steps()
 
     def _new_follower(self) -> Follower:
-        run, option = self.run, self._config.option
+        run = self.run
+        option = self._config.option
         is_muted = options.IN_FLEET in self._config.stash and not options.shows_every_step(self._config)
         refusals = getattr(option, "dist", "no") != "no"
         if self._is_brief and not run.checks_readiness:
@@ -182,7 +183,8 @@ class Controller(StepRunner):
         self._approval.require(self.sites)
 
     def _check_locks(self, *, may_change: bool) -> None:
-        run, breaking = self.run, self.run.request.break_lock
+        run = self.run
+        breaking = self.run.request.break_lock
         if not may_change:
             for holder, hosts in self.cluster.lock_holders().items():
                 self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
@@ -298,7 +300,8 @@ class Controller(StepRunner):
     def _resolve_interrupted_steps(self) -> None:
         """Record the interrupted steps, now that every worker has exited. A step's own record takes precedence."""
         for report in self._cut_short:
-            step, why = step_id(report.nodeid), barriers.status_of(report)[1]
+            step = step_id(report.nodeid)
+            why = barriers.status_of(report)[1]
             try:
                 if not has_begun(self.run.journal, step):
                     host = display_name(step.partition("[")[2].rstrip("]"))
@@ -341,10 +344,11 @@ class Controller(StepRunner):
             with reporting_progress(self.run, self._write, self._status), loading_renderers():
                 while True:
                     diagnosis = self.cluster.diagnose_at_end()
-                    if not (diagnosis.settling or diagnosis.down) or time.monotonic() >= deadline:
+                    has_settled = not diagnosis.settling and not diagnosis.down
+                    if has_settled or time.monotonic() >= deadline:
                         break
                     time.sleep(0.5)
-                is_serving = wait_for_election and diagnosis.members and not (diagnosis.settling or diagnosis.down)
+                is_serving = wait_for_election and diagnosis.members and has_settled
                 if is_serving and (store := self.cluster.measure(diagnosis.members[0])):
                     self.run.journal.add(store)
                 return diagnosis
@@ -419,7 +423,8 @@ class Controller(StepRunner):
         self._write_screen(self._answer, total)
 
     def _write_screen(self, answer: str, total: Tally) -> None:
-        seal, report = self._evidence.lines[:1], self._evidence.lines[1:]
+        seal = self._evidence.lines[:1]
+        report = self._evidence.lines[1:]
         if self._evidence.is_sealed and not (total.changed or total.unknown):
             seal = []
         ending = Ending(

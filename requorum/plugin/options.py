@@ -301,7 +301,9 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
         decisions = resolve_decisions(inventory, _typed_decisions(config))
     except DecisionError as error:
         raise usage_error(str(error), "Nothing was changed.") from None
-    restore, revision, undelete = config.option.restore or "", _revision_of(config), _undelete_of(config)
+    restore = config.option.restore or ""
+    revision = _revision_of(config)
+    undelete = _undelete_of(config)
     try:
         parse_location(undelete.backup if undelete else "")
         parse_location(restore)  # a URL with a password must not reach the journal
@@ -323,6 +325,14 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
     return request, with_decisions(inventory.with_identities(identities), decisions)
 
 
+def _reject_repair_in_restore(config: pytest.Config, flag: str) -> None:
+    option = config.option
+    restores = {"--restore": option.restore, "--rescue": option.rescue, "--to-revision": option.to_revision}
+    for other, value in restores.items():
+        if value:
+            raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
+
+
 def _typed_decisions(config: pytest.Config) -> Decisions:
     """Return the flags as they were typed. An abort begins no work, so it ignores --replace and --quota."""
     lost, survivor, replaced = (_host_names(config, flag) for flag in ("--lost", "--survivor", "--replace"))
@@ -333,12 +343,10 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
         if not _MIN_QUOTA <= (quota := parse_size(text)) <= _MAX_QUOTA:
             raise DecisionError(f"--quota needs a size between 1MB and 1TiB, such as 8GiB. Found {quoted(text)}.")
     if config.option.abort:
-        replaced, quota = (), 0
-    elif (config.option.restore or config.option.to_revision or config.option.rescue) and (replaced or quota):
-        flag = "--replace" if replaced else "--quota"
-        other = "--restore" if config.option.restore else "--rescue" if config.option.rescue else "--to-revision"
-        raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
+        replaced = ()
+        quota = 0
     if replaced or quota:
+        _reject_repair_in_restore(config, "--replace" if replaced else "--quota")
         _require_repair_steps(replaced, quota)
     differences = tuple(sorted(set(config.option.accept_difference or ())))
     if unknown := [kind for kind in differences if kind not in DIFFERENCES]:

@@ -162,10 +162,14 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         missing = (*(name for name in run.inventory.host_names if name not in healthy), *final.unknown_members)
     count = [f"{len(healthy)} of {len(healthy) + len(missing)} members are healthy."] if healthy else []
     awaits: list[str] = []
-    if refused and not stopped and (total.changed or total.unknown):  # A refusal promises that nothing has changed.
+    may_have_changed = total.changed or total.unknown
+    success = "recovered" if total.changed else "healthy"
+    if refused and not stopped and may_have_changed:  # A refusal promises that nothing has changed.
         result, code, answer = "failed", FAILED, [refused]
+    elif refused and stopped:
+        result, code, answer = "interrupted", INTERRUPTED, [refused]
     elif refused:
-        result, code, answer = ("interrupted", INTERRUPTED, [refused]) if stopped else ("refused", REFUSED, [refused])
+        result, code, answer = "refused", REFUSED, [refused]
     elif unsuccessful := _unsuccessful(run, total, stopped=stopped, status=status, count=count):
         result, code, answer = unsuccessful
     elif ending := procedure.ending():
@@ -179,25 +183,23 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_remarks(run)]
         answer += _empty_store_warning(first)
     elif final is None:
-        result, code = ("recovered" if total.changed else "healthy"), DONE
+        result, code = success, DONE
         answer = ["Every step passed, but the final survey failed.", RERUN]
     elif not _is_serving(final):
         reasons = [problem.headline for problem in final.problems] or final.proof[:1]
         result, code = "failed", FAILED
         answer = [f"Every step passed, but the final verdict is {final.reported_verdict.value}.", *reasons, RERUN]
     else:
-        result, code, awaits = (
-            ("recovered" if total.changed else "healthy"),
-            DONE,
-            cluster_of(run).describe_awaited(final, missing),
-        )
+        result, code = success, DONE
+        awaits = cluster_of(run).describe_awaited(final, missing)
         answer = [*count, *awaits, *_remarks(run)]
         if not total.changed:
             has_work = awaits or any(isinstance(line, WorkLeft) for line in answer)
             answer += [UNCHANGED if has_work else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
     if final is not None and (dangers := hooks_of(run).describe_dangers(final)):
-        answer = [*dangers, *(count if code == DONE else answer)]
-        result, code = ("failed", FAILED) if code == DONE else (result, code)
+        if code == DONE:  # A danger turns a success into a failure.
+            result, code, answer = "failed", FAILED, count
+        answer = [*dangers, *answer]
     inherited_tasks = [] if result == "aborted" else total.inherited_tasks  # A rollback ends the recovery's tasks.
     return Ended(
         result=result,
@@ -234,10 +236,8 @@ def _unsuccessful(
     if failed and run.checks_readiness:
         return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:
-        why = next(
-            filter(None, (procedure.explain_refusal() for procedure in cluster_of(run).procedures.all)),
-            "It is not safe to continue.",
-        )
+        explanations = (procedure.explain_refusal() for procedure in cluster_of(run).procedures.all)
+        why = next(filter(None, explanations), "It is not safe to continue.")
         return "refused", REFUSED, [why, UNCHANGED]
     if failed and cluster_of(run).procedures.leading.must_end_serving and not total.blocked and count:
         return "failed", FAILED, [*count, "A step failed, and the other steps continued.", FIX]

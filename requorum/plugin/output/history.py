@@ -163,9 +163,8 @@ def _undelete_command(
     if advice is not RECOVERY or restore is None or not reach.is_current or group.by_lease:
         return ""
     choice = choose(group, others)
-    prefixes, namespaces = (
-        tuple(map(_printable_start, names)) for names in (choice.prefixes, sorted(choice.namespaces))
-    )
+    prefixes = tuple(map(_printable_start, choice.prefixes))
+    namespaces = tuple(map(_printable_start, sorted(choice.namespaces)))
     request = UndeleteRequest(prefixes, namespaces)
     if not request.arguments or "" in prefixes or choice.revision not in reach.timeline:
         return ""
@@ -177,7 +176,8 @@ def _printable_start(key: bytes) -> str:
 
 
 def _range(reach: Reach) -> str:
-    first, last = reach.timeline.first_revision, reach.timeline.last_revision
+    first = reach.timeline.first_revision
+    last = reach.timeline.last_revision
     revisions = f"Revision {first}" if first == last else f"Revisions {first} to {last}"
     origin = "" if reach.is_current else ", from data that the cluster no longer uses"
     lines = [
@@ -212,7 +212,9 @@ def _undelete_notes(group: DeletionGroup, reach: Reach) -> list[str]:
 
 
 def _warning(suspects: Sequence[DeletionGroup], command: str) -> str:
-    keys, first, last = _keys_of(suspects), suspects[0].first, max(group.last for group in suspects)
+    keys = _keys_of(suspects)
+    first = suspects[0].first
+    last = max(group.last for group in suspects)
     text = (
         "Some values are encrypted, so Requorum cannot tell whether this deletion includes "
         f"{plural(len(keys), 'other key')}, deleted {_when(first, last)}:"

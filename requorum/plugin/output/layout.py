@@ -57,7 +57,8 @@ def wrap(text: str, first: str = "", rest: str | None = None) -> str:
         for word in _WORD.findall(source):
             if words and len(prefix) + len(" ".join([*words, word])) > _width:
                 lines.append(prefix + " ".join(words))
-                prefix, words = indent, []
+                prefix = indent
+                words = []
             words.append(word)
         lines.append(prefix + " ".join(words))
     return "\n".join(line.rstrip() for line in lines)
@@ -109,7 +110,8 @@ def flatten(text: str) -> str:
 def sentence(text: str) -> str:
     """Return the text with a full stop at its end, unless it has one or ends with a command."""
     text = text.rstrip()
-    if not text or text.endswith((".", "?", "!")) or ("\n" in text and is_command(text.rpartition("\n")[2])):
+    ends_with_command = "\n" in text and is_command(text.rpartition("\n")[2])
+    if not text or text.endswith((".", "?", "!")) or ends_with_command:
         return text
     return f"{text}."
 

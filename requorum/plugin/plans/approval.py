@@ -78,20 +78,26 @@ class Approval:
     """Holds one recovery to its plan. Create it before the survey, which keeps the plan's survivor where it can."""
 
     def __init__(self, config: pytest.Config, run: BaseRun, write: Write) -> None:
-        self._config, self._run, self._write = config, run, write
+        self._config = config
+        self._run = run
+        self._write = write
         self._approved = config.stash.get(APPROVED, None)
         self._checked_survey: float | None = None
         if self._approved:
-            run.approved_plan, run.approved_survivor = self._approved.sha256, self._approved.plan.basis.survivor
+            run.approved_plan = self._approved.sha256
+            run.approved_survivor = self._approved.plan.basis.survivor
             run.approved_steps = frozenset(change.step for change in self._approved.plan.changes)
             run.approved_changes = frozenset(line for planned in self._approved.plan.changes for line in planned.change)
 
     def require(self, sites: SiteCollection | None) -> None:
         """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""
-        run, approved, is_first = self._run, self._approved, self._checked_survey is None
+        run = self._run
+        approved = self._approved
+        is_first = self._checked_survey is None
         if not cluster_of(run).procedures.leading.must_end_serving or self._checked_survey == run.surveyed_at:
             return
-        self._checked_survey, in_force = run.surveyed_at, cluster_of(run).plan_in_force()
+        self._checked_survey = run.surveyed_at
+        in_force = cluster_of(run).plan_in_force()
         if approved is None:
             if in_force and is_first:
                 began = f"Recovery {run.recovery} began under the approved plan {in_force[:12]}."
@@ -132,7 +138,8 @@ class Approval:
         return []
 
     def _differences(self, approved: Approved, sites: SiteCollection | None, *, is_resumed: bool) -> list[str]:
-        run, plan = self._run, approved.plan
+        run = self._run
+        plan = approved.plan
         now = cluster_of(run).plan_basis(hash_site_files(sites))
         if is_resumed:
             return plan_differences.on_resume(plan.basis, now)
@@ -163,15 +170,18 @@ class Approval:
         raise NotConfirmedError("\n".join(["The approved plan does not cover this recovery.", *differences]), advice)
 
     def _record(self, approved: Approved, result: Literal["matches", "resumed"]) -> None:
-        plan, earlier = approved.plan, self._applied_earlier(approved) if result == "resumed" else ()
-        changes, placeholders = tuple(change.key for change in plan.changes), placeholders_of(self._run)
+        plan = approved.plan
+        earlier = self._applied_earlier(approved) if result == "resumed" else ()
+        changes = tuple(change.key for change in plan.changes)
+        placeholders = placeholders_of(self._run)
         self._run.journal.add(
             PlanRecorded(result, approved.sha256, plan.run, plan.operator, changes, placeholders, earlier)
         )
 
     def _applied_earlier(self, approved: Approved) -> tuple[int, ...]:
         """Return the planned changes that this control node's journals of the same recovery show as applied."""
-        run, applied = self._run, set[int]()
+        run = self._run
+        applied = set[int]()
         for copy in run.folder.parent.glob(f"*/{plan_file.NAME}"):
             with suppress(OSError, JournalError):  # a damaged journal shows nothing
                 if copy.parent == run.folder or copy.read_bytes() != approved.content:
@@ -186,7 +196,8 @@ class PlanWriter:
     """Create it before the steps, which change the simulated hosts. That raises RemoteError if a host cannot be read."""
 
     def __init__(self, config: pytest.Config, run: BaseRun, sites: SiteCollection | None) -> None:
-        self._config, self._run = config, run
+        self._config = config
+        self._run = run
         self._basis = cluster_of(run).plan_basis(hash_site_files(sites))
         self._summary = plan_summary(run).splitlines()
         self._in_force = cluster_of(run).plan_in_force()
@@ -195,7 +206,8 @@ class PlanWriter:
         """Write the file and journal its hash. Return the lines for the last block: how to run it, or why there is none."""
         if obstacle := self._obstacle(has_passed=has_passed):
             return [labelled("plan", f"No {plan_file.NAME} was written: {obstacle}")]
-        run, path = self._run, self._run.folder / plan_file.NAME
+        run = self._run
+        path = self._run.folder / plan_file.NAME
         try:
             changes = simulated_changes((entry.record for entry in run.journal.entries()), placeholders_of(run))
             plan = Plan(run.inventory.cluster, run.name, run.operator, __version__, self._summary, self._basis, changes)

@@ -47,10 +47,12 @@ class Ending:
 
 def show_ending(ending: Ending) -> list[tuple[str, str]]:
     """Return the texts with their tones."""
-    run, ended = ending.run, ending.ended
+    run = ending.run
+    ended = ending.ended
     result = last_block.outcome_line(ended, _describe_result(ending), cluster_of(run).procedures.leading.terms)
     details = [*_describe_details(ending), *ending.evidence]
     after = [*_describe_causes(ending), *_describe_next_step(ended)]
+    # After a successful change, the details follow the result. Otherwise the result stays next to its cause.
     if ended.exit == DONE and ending.has_changed:
         return [("", ""), result, *_with_tones([*details, *after])]
     return [*_with_tones(details), ("", ""), result, *_with_tones(after)]
@@ -61,8 +63,10 @@ def _with_tones(texts: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def _describe_result(ending: Ending) -> str:
-    run, ended = ending.run, ending.ended
-    if ended.exit == INTERRUPTED and run.changes and run.diagnosis is not None and not ending.stop.reason:
+    run = ending.run
+    ended = ending.ended
+    has_begun = run.diagnosis is not None and not ending.stop.reason
+    if ended.exit == INTERRUPTED and run.changes and has_begun:
         return f"{_describe_writes(ending)} The same command inspects the hosts and resumes."
     if ended.exit == DONE and run.mode == "plan" and run.acts:
         return UNCHANGED
@@ -74,38 +78,36 @@ def _describe_result(ending: Ending) -> str:
 def _describe_writes(ending: Ending) -> str:
     """Return the state in which an interrupted run has left the cluster. No host was asked again."""
     if ending.ended.writable_at:
-        return (
-            f"The cluster has accepted writes since {ending.ended.writable_at[11:19]} UTC, but the run is unfinished."
-        )
+        time_of_day = ending.ended.writable_at[11:19]
+        return f"The cluster has accepted writes since {time_of_day} UTC, but the run is unfinished."
     if not ending.has_changed:
         return UNCHANGED
-    if ending.run.current_diagnosis.down or ending.run.current_diagnosis.verdict is Verdict.RESTORE:
+    diagnosis = ending.run.current_diagnosis
+    if diagnosis.down or diagnosis.verdict is Verdict.RESTORE:
         return "The run is unfinished, and has not yet seen the cluster accept writes."
     return "The run is unfinished. The cluster had quorum when it began."
 
 
 def _describe_details(ending: Ending) -> list[str]:
-    run, ended = ending.run, ending.ended
+    run = ending.run
+    ended = ending.ended
     names = HostNames(run.inventory.all_names)
     lines: list[str] = []
     if ended.exit in (DONE, NONE_CHOSEN):
         lines += ending.notes
         # A run that changes hosts names those that it has left out in its answer.
         skipped = [(step, reason) for step, reason in ending.total.skipped if reason != NO_CERTIFICATES]
-        lines += [] if ended.awaits else last_block.skipped_steps(skipped)
+        if not ended.awaits:
+            lines += last_block.skipped_steps(skipped)
     if run.checks_readiness:
         lines += last_block.counts(run, ending.total)
     if run.diagnosis is None:
         return lines
+    shows_no_plan = run.mode != "checks" and not run.acts
     if ended.result == "recovered":
-        for procedure in cluster_of(run).procedures.active:
-            lines += [labelled(label, names.shorten(text)) for label, text in procedure.results()]
-        if (bump := run.bump) and bump.amount:
-            lines.append(labelled("revision", bump.result))
-        if ending.stated_loss:
-            lines.append(labelled("data loss", f"{ending.stated_loss}."))
-    elif run.mode != "checks" and not run.acts and run.diagnosis.verdict is Verdict.LOST and run.diagnosis.loss:
-        lines.append(labelled("data loss", flowed(names.shorten(run.diagnosis.loss))))  # No plan has shown it.
+        lines += _describe_recovery(ending, names)
+    elif shows_no_plan and run.diagnosis.verdict is Verdict.LOST and run.diagnosis.loss:
+        lines.append(labelled("data loss", flowed(names.shorten(run.diagnosis.loss))))
     if ending.has_changed and ended.exit != INTERRUPTED:
         if members := last_block.describe_members(ended, ending.final):
             lines.append(labelled("members", members))
@@ -116,16 +118,31 @@ def _describe_details(ending: Ending) -> list[str]:
     return lines
 
 
+def _describe_recovery(ending: Ending, names: HostNames) -> list[str]:
+    lines = []
+    for procedure in cluster_of(ending.run).procedures.active:
+        lines += [labelled(label, names.shorten(text)) for label, text in procedure.results()]
+    if (bump := ending.run.bump) and bump.amount:
+        lines.append(labelled("revision", bump.result))
+    if ending.stated_loss:
+        lines.append(labelled("data loss", f"{ending.stated_loss}."))
+    return lines
+
+
 def _describe_causes(ending: Ending) -> list[str]:
-    run, ended, failures = ending.run, ending.ended, ending.stop.failures
+    run = ending.run
+    ended = ending.ended
+    failures = ending.stop.failures
     if ended.exit == DONE:
         return []
     lines = []
     if ending.has_changed:
         names = HostNames(run.inventory.all_names)
-        for title in unique(f"Step {step.number}: {step.title}" for step in ending.total.failed):
-            hosts = [step.host for step in ending.total.failed if f"Step {step.number}: {step.title}" == title]
-            lines.append(labelled("failed", f"{title}, on {names.shorten(', '.join(map(display_name, hosts)))}"))
+        hosts_by_title: dict[str, list[str]] = {}
+        for step in ending.total.failed:
+            hosts_by_title.setdefault(f"Step {step.number}: {step.title}", []).append(display_name(step.host))
+        for title, hosts in hosts_by_title.items():
+            lines.append(labelled("failed", f"{title}, on {names.shorten(', '.join(hosts))}"))
     if ending.total.unknown_changes:
         titles = map(command, ending.total.unknown_changes)
         lines.append(labelled("unknown", "It is unknown whether this was applied:", *titles))

@@ -96,21 +96,30 @@ def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
 
 def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, causes: Causes) -> NextStep:
     preview = NextStep("To see what a recovery would do, run:", invocation.command("plan"))
-    is_check = run.mode == "checks" and run.diagnosis is not None and not stop.reason and ended.exit == FAILED
+    has_begun = run.diagnosis is not None and not stop.reason
+    is_failed_check = run.mode == "checks" and has_begun and ended.exit == FAILED
     advice = _list_advice(run, stop, causes)
-    if is_check and not advice:
+    if is_failed_check and not advice:
         return preview
     text = lines(*advice)
-    *before, last = text.split("\n")
-    is_continued = bool(before) and before[-1].endswith(("&&", "\\"))
-    if last.startswith(" ") and last.strip().startswith(invocation.subcommand("")) and not is_continued:
-        return NextStep(lines(*before), last.strip())
+    if step := _split_off_command(text):
+        return step
     # After advice with a command or an option of Requorum, repeating the same command would mislead.
     if any(invocation.subcommand("") in part or _has_own_option(part) for part in advice or [ended.answer]):
         return NextStep(text)
-    if is_check and run.current_diagnosis.verdict is not Verdict.HEALTHY:
+    if is_failed_check and run.current_diagnosis.verdict is not Verdict.HEALTHY:
         return NextStep(text, preview.command)
     return NextStep(text, invocation.repeated(invocation.typed()))
+
+
+def _split_off_command(advice: str) -> NextStep | None:
+    """Return the text and the command of advice whose last line is a whole command of Requorum; otherwise None."""
+    *before, last = advice.split("\n")
+    is_own_command = last.startswith(" ") and last.strip().startswith(invocation.subcommand(""))
+    is_continued = bool(before) and before[-1].endswith(("&&", "\\"))
+    if is_own_command and not is_continued:
+        return NextStep(lines(*before), last.strip())
+    return None
 
 
 def _has_own_option(advice: str) -> bool:
@@ -122,10 +131,13 @@ def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
     """Return the remedies of the first cause, followed by the advice that belongs to no problem."""
     refusal = cluster_of(run).procedures.leading.refusal
     problems = [*blocking_problems(run), *(problem for failure in stop.failures for problem in failure.problems)]
-    remedies = tuple(problem.remedy for problem in problems if problem.remedy)  # A text may put the host before one.
+    # Other advice may repeat a remedy, with the host before it. Such texts are recognized by their end, and left out.
+    remedies = tuple(problem.remedy for problem in problems if problem.remedy)
     repaired = run.diagnosis.plan(Repairable).faults if run.diagnosis else ()  # A plan shows their repair.
-    texts = [("", stop.advice)]
     to_resolve = [_without_own_name(problem) for problem in causes.first if problem not in repaired]
+
+    # Each text comes with its host, which is empty if it concerns the whole cluster.
+    texts = [("", stop.advice)]
     texts += [(problem.host, problem.remedy) for problem in to_resolve]
     for failure in stop.failures:
         # The advice of a check is only to make a plan.
@@ -160,9 +172,8 @@ def _describe(run: BaseRun, problems: Iterable[Problem]) -> list[str]:
     texts = []
     for problem in merge_problems(problems):
         summary = lines(*map(names.shorten_subject, problem.summary.split("\n")))
-        texts.append(
-            f"[{problem.code}] {replace(problem, host=names.shorten(problem.host), summary=flowed(summary)).headline}"
-        )
+        shortened = replace(problem, host=names.shorten(problem.host), summary=flowed(summary))
+        texts.append(f"[{problem.code}] {shortened.headline}")
     return texts
 
 
